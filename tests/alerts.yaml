@@ -26,6 +26,28 @@ tests:
                 The lock holder may be stuck. Run "quorate list locks --namespace pay" to identify
                 it.
               runbook: docs/operations/runbooks.md#quoratelockstuck
+  - name: lost locks alert for ten minutes, including the first ones in a namespace
+    interval: 1m
+    input_series:
+      - series: quorate_claims_lost_total{job="quorate", instance="a", namespace="_other", cause="expired"}
+        values: 0x50
+      - series: quorate_claims_lost_total{job="quorate", instance="a", namespace="pay", cause="expired"}
+        values: _x15 40x14 41x20
+    alert_rule_test:
+      - { eval_time: 14m, alertname: QuorateLocksLost, exp_alerts: [] }
+      - eval_time: 15m
+        alertname: QuorateLocksLost
+        exp_alerts: &locks-lost
+          - exp_labels: { job: quorate, namespace: pay, cause: expired, severity: warning }
+            exp_annotations:
+              summary: Clients in namespace pay on quorate lost locks in the last 10 minutes (expired).
+              description: >-
+                Their work may have been interrupted. Run "quorate history --namespace pay" to see
+                which locks were lost and who held them.
+              runbook: docs/operations/runbooks.md#quoratelockslost
+      - { eval_time: 28m, alertname: QuorateLocksLost, exp_alerts: [] }
+      - { eval_time: 31m, alertname: QuorateLocksLost, exp_alerts: *locks-lost }
+      - { eval_time: 45m, alertname: QuorateLocksLost, exp_alerts: [] }
   - name: clients that stay behind alert once for their namespace, also if their state changes; a short delay does not
     interval: 1m
     input_series:

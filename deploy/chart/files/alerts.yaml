@@ -443,6 +443,22 @@ groups:
             The lock holder may be stuck. Run "quorate list locks --namespace
             {{ $labels.namespace }}" to identify it.
           runbook: docs/operations/runbooks.md#quoratelockstuck
+      # A namespace's series only appears with its first loss, which increase() can't see.
+      - alert: QuorateLocksLost
+        expr: >-
+          sum by (job, namespace, cause) (
+            (quorate_claims_lost_total{job=~".*quorate.*"} unless quorate_claims_lost_total{job=~".*quorate.*"} offset 10m)
+            or increase(quorate_claims_lost_total{job=~".*quorate.*"}[10m])
+          ) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: >-
+            Clients in namespace {{ $labels.namespace }} on {{ $labels.job }} lost locks in the last
+            10 minutes ({{ $labels.cause }}).
+          description: >-
+            Their work may have been interrupted. Run "quorate history --namespace
+            {{ $labels.namespace }}" to see which locks were lost and who held them.
+          runbook: docs/operations/runbooks.md#quoratelockslost
       - alert: QuorateQueueIsLong
         expr: max by (job) (quorate_queue_longest_messages{job=~".*quorate.*"}) > 10000
         for: 15m

@@ -10,6 +10,7 @@ use node::{Error, Handle, KeyedSemaphore, MemoryReservation, Node, Unavailable};
 use state::Reader;
 
 use crate::barrier::SharedNames;
+use crate::cache::Cache;
 use crate::census;
 use crate::config::state::ConfigState;
 use crate::history::recorder::{self, Recorded};
@@ -35,7 +36,7 @@ pub struct Coordinator {
 /// The state shared by all requests.
 #[derive(Debug)]
 pub(crate) struct Shared {
-    member: Privileged,
+    pub(crate) member: Privileged,
     metrics: Arc<Metrics>,
     pub(crate) waiters: WaitersHandle,
     pub(crate) history: Arc<Recorded>,
@@ -46,6 +47,7 @@ pub(crate) struct Shared {
     /// holds the permit watches the queue.
     pub(crate) take_permits: KeyedSemaphore,
     pub(crate) woken_consumers: Source,
+    pub(crate) cache: Cache,
     pub(crate) configs: ConfigState,
     /// One permit for each config set that's being published through this member.
     pub(crate) publish_permits: KeyedSemaphore,
@@ -81,7 +83,8 @@ impl Coordinator {
             party_names: SharedNames::default(),
             take_permits: KeyedSemaphore::new(1),
             woken_consumers: Source::default(),
-            configs: ConfigState::new(handle.config().release_cache_bytes_max()),
+            cache: Cache::new(handle.config().release_cache_bytes_max()),
+            configs: ConfigState::default(),
             publish_permits: KeyedSemaphore::new(1),
             read_permits: ReadPermits::default(),
         };

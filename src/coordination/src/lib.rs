@@ -18,7 +18,7 @@
 //! |---|---|---|
 //! | Waiters | Waiting claims and session feeds | Rereads everything if it missed changes, and makes new requests wait |
 //! | Timers | Schedule and rollout deadlines (leader only) | Rereads all timers |
-//! | History | Lock and election holds | Rereads all claims and reports a gap |
+//! | History | Lock and election holds, and the file of losses | Rereads all claims and reports a gap |
 //! | Census | Latest message and config client counts | Extra requests are coalesced |
 //! | Secret check | The sets whose secrets can't be decrypted | Checks all sets again |
 //! | Due timer job | Its command, until the term ends | |
@@ -27,6 +27,7 @@
 //! | Take | One attempt (requeues the message if the consumer disconnected) | |
 
 pub mod barrier;
+mod cache;
 mod census;
 pub mod config;
 mod coordinator;

@@ -1,12 +1,12 @@
-//! Defines the history of a lock or election.
+//! Defines the history of a lock or election, and the list of a namespace's losses.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::{Named, Open, Timestamp};
 
-/// The recent holders of a lock or leaders of an election. Each cluster member keeps its own
-/// history in memory.
+/// The recent holders of a lock or leaders of an election. Entries that ended abnormally are saved
+/// and merged from all cluster members. The others come from the responding member's memory.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct History<H = Hold> {
     /// The name, namespace, and path of the lock or election.
@@ -32,6 +32,38 @@ pub struct CompleteSince {
     pub short: Option<Timestamp>,
 }
 
+/// One page of a namespace's lost locks and leaderships, merged from all cluster members.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct Losses<L = Loss> {
+    /// The losses on this page, newest first.
+    #[schema(value_type = Vec<Loss>)]
+    pub items: Vec<L>,
+    /// Pass this value as `page_token` to get the next page. Omitted on the last page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next_page_token: Option<String>,
+    /// The store revision at which the list was read. It's the same for every page.
+    #[schema(examples(18423))]
+    pub revision: i64,
+    /// The list includes every loss after this time. Earlier losses may be missing, because they
+    /// were evicted or because none of the members that responded saw them.
+    pub complete_since: Option<Timestamp>,
+}
+
+/// A lock or leadership that ended because its session expired or was abandoned, or because another
+/// client broke it.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct Loss {
+    /// The kind of resource, as it appears in URL paths: `locks`, `rw-locks`, `semaphores`, or
+    /// `elections`.
+    #[schema(examples("locks"))]
+    pub kind: String,
+    /// The name, namespace, and path of the lock or election.
+    #[serde(flatten)]
+    pub named: Named,
+    /// Who lost it, when, and why.
+    pub hold: Hold,
+}
+
 /// A period during which one client held a lock or was the leader of an election.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct Hold {
@@ -52,8 +84,8 @@ pub struct Hold {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(examples("quorate#billing"))]
     pub owner: Option<String>,
-    /// When the client acquired the lock or became the leader. Omitted if this cluster member
-    /// didn't observe it.
+    /// When the client acquired the lock or became the leader. Omitted if that wasn't
+    /// observed, and for read-write locks and semaphores.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<Timestamp>,
     /// When the client stopped being the holder or leader. Omitted if it still is.
@@ -81,7 +113,8 @@ pub enum EndCause {
     Broken,
     /// The session expired because no keepalive arrived within its TTL.
     Expired,
-    /// The client gave up on its session because no keepalive succeeded before the client deadline.
+    /// The client gave up on its session because no keepalive succeeded before the client deadline,
+    /// or its process died and a successor or the CLI's watchdog closed the session.
     Abandoned,
     /// The holder released the lock or resigned.
     Released,

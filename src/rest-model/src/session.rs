@@ -35,6 +35,11 @@ pub struct Session {
     /// field only when you filter by `ids`. Omitted if the cluster leader is unreachable.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_in: Option<ApiDuration>,
+    /// An opaque value that's the same for all the sessions of one cluster and namespace. Only
+    /// included when you open the session.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(examples("cdf818194e3a8c32/default"))]
+    pub scope: Option<String>,
     /// The store revision of this response.
     pub revision: i64,
 }

@@ -1,4 +1,6 @@
-//! Serves the history of a lock or election, as this member remembers it.
+//! Serves the history of a lock or election, and lists a namespace's losses.
+
+mod losses;
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -15,6 +17,8 @@ use crate::request::caller::Caller;
 use crate::request::query::Query;
 use crate::request::reply::reply;
 use crate::state::Rest;
+
+pub(crate) use losses::table;
 
 /// Query parameters for a lock or election history.
 #[derive(Debug, Deserialize, IntoParams)]
@@ -44,7 +48,7 @@ pub(crate) struct HistoryParams {
     responses(
         (
             status = 200,
-            description = "The lock's history, as recorded by this cluster member",
+            description = "The lock's history",
             body = History
         ),
     )
@@ -76,8 +80,7 @@ pub(crate) async fn of_lock(
     responses(
         (
             status = 200,
-            description = "The election's history, as recorded by this cluster \
-         member",
+            description = "The election's history",
             body = History
         ),
     )

@@ -66,6 +66,7 @@ static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         session::routes::table(),
         lock::routes::table(),
         election::routes::table(),
+        history::table(),
         barrier::table(),
         counter::table(),
         group::table(),

@@ -13,10 +13,9 @@ use node::Handle;
 use recipes::{Resource, ResourceKind};
 use serde_json::{Map, Value};
 use server::{AccessTokens, Call, Draining, QuotaUsage, RequestId, Requests, RestOperations};
-use tokio::time::Instant;
 
 use crate::events::cursor::{Cursor, Epoch};
-use crate::events::framing::{Frame, Heartbeat};
+use crate::events::framing::Frame;
 use crate::middleware::tickets::Tickets;
 use crate::problem::{Kind, Problem};
 use crate::request::request_id::RequestIds;
@@ -126,12 +125,6 @@ impl Rest {
             epoch: self.epoch(),
             revision,
         }
-    }
-
-    /// Creates the heartbeat for a stream. `expires_at` is when the stream's access token expires.
-    pub(crate) fn heartbeat(&self, expires_at: Option<Instant>) -> Heartbeat {
-        let staleness = self.handle().cluster().staleness();
-        Heartbeat::new(self.draining.clone(), staleness, expires_at)
     }
 
     /// Creates the final frame for a stream that has failed. If the cause persists, the client will

@@ -6,7 +6,7 @@ use http::{HeaderName, Method};
 use tower_http::cors::{AllowOrigin, CorsLayer};
 
 /// The request headers that pages may send, covering both the etcd API and the REST API.
-const ALLOWED: [&str; 12] = [
+const ALLOWED: [&str; 15] = [
     "accept",
     "content-type",
     "authorization",
@@ -15,7 +15,10 @@ const ALLOWED: [&str; 12] = [
     "if-lock",
     "idempotency-key",
     "last-event-id",
+    "quorate-heartbeat",
+    "quorate-members",
     "quorate-namespace",
+    "quorate-on-close",
     "traceparent",
     "tracestate",
     "x-request-id",

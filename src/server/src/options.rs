@@ -28,8 +28,8 @@ pub struct Options {
     /// server applies its own cap to this value, and that cap is lower when authentication is
     /// enabled.
     pub max_concurrent_streams: u32,
-    /// The maximum number of connections across all listeners. It's also capped by the process's
-    /// open file limit, minus the files set aside for the store.
+    /// The maximum number of connections across all listeners. It's also capped by the member's
+    /// memory, and by the process's open file limit minus the files set aside for the store.
     ///
     /// At the limit, an idle connection is evicted to make room for a new one. If every connection
     /// is busy, the new one is rejected. The last eighth of the limit is reserved for addresses
@@ -111,7 +111,7 @@ impl Default for Options {
         Self {
             message_bytes_max: MESSAGE_BYTES_MAX,
             max_concurrent_streams: u32::MAX,
-            connections_max: 65_536,
+            connections_max: usize::MAX,
             connections_per_address_max: usize::MAX,
             requests_per_second: None,
             requests_per_second_per_user: None,

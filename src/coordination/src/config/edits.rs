@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use configuration::item::Items;
 use configuration::secret::is_sealed;
 use configuration::spelling::{check_secret_spellings, check_spellings};
+use configuration::summary::Draft;
 use recipes::config::{Content, Item};
 
 use crate::config::error::Error;
@@ -64,19 +65,19 @@ impl Edits {
         Ok(content)
     }
 
-    /// Checks the spelling of the keys in `items`. The items are the result of applying these edits
-    /// to `live` and encrypting the secrets.
+    /// Checks the spelling of the keys in `draft`, which is the result of applying these edits to
+    /// `live` and encrypting the secrets.
     pub(super) fn check_spellings(
         &self,
         live: &Items,
-        items: &Items,
+        draft: &Draft<'_>,
         secret_keys: &BTreeSet<String>,
     ) -> Result<(), Error> {
-        let written = items
-            .iter()
+        let written = draft
+            .items()
             .filter(|(key, _)| self.items.contains_key(*key) && !self.not_secret.contains(*key));
         check_secret_spellings(live, written, &(secret_keys | &self.secret))?;
         let named = self.items.keys().chain(&self.secret).collect();
-        Ok(check_spellings(live, items, &named)?)
+        Ok(check_spellings(live, draft, &named)?)
     }
 }

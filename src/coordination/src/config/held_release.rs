@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
-use configuration::item::{Items, check_parsed_bytes};
+use configuration::item::check_parsed_bytes;
 use configuration::release::Release;
+use configuration::summary::Summary;
 use model::Revision;
+use recipes::config::Item;
 
 use crate::config::shared::Shared;
 
@@ -61,12 +63,13 @@ impl HeldRelease {
     ///
     /// Fails if the parsed items would use too much memory, which can only happen if other software
     /// wrote the release.
-    pub fn items(&self) -> Result<&Items, configuration::Error> {
-        static NONE: Items = Items::new();
-        let Some(release) = self.get() else {
-            return Ok(&NONE);
-        };
-        check_parsed_bytes(release.parsed_bytes())?;
-        Ok(&release.content().items)
+    pub fn entries(
+        &self,
+    ) -> Result<impl Iterator<Item = (&String, &Item, &Arc<Summary>)>, configuration::Error> {
+        check_parsed_bytes(self.get().map_or(0, Release::parsed_bytes))?;
+        Ok(self
+            .get()
+            .into_iter()
+            .flat_map(|release| release.content().entries()))
     }
 }

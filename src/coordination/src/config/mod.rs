@@ -5,13 +5,12 @@
 //!
 //! The pure logic lives in the `configuration` crate, and `recipes::config` decides the outcome of
 //! each command. This module reads from the store, builds and retries commands, and shares work
-//! between clients. A release is parsed once per member, and rendered once for all the clients that
-//! use the same options.
+//! between clients. A member parses an item when it changes, and renders a release once for all the
+//! clients that use the same options.
 //!
 //! Every read checks the caller's permissions, even on a cache hit. Secrets are encrypted before
 //! they're proposed.
 
-mod cache;
 pub(crate) mod census;
 mod changes;
 pub mod clients;

@@ -12,9 +12,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use configuration::item::{Items, size};
 use configuration::secret::is_sealed;
 use configuration::set::ConfigSet;
+use configuration::summary::{Draft, SummarizedContent};
 use model::{Identity, Revision};
 use recipes::Outcome;
 use recipes::config::{
@@ -25,6 +27,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::config::edits::Edits;
 use crate::config::error::Error;
 use crate::config::metadata::ReleaseMetadata;
+use crate::config::release::ProposedContent;
 use crate::config::rollback::Rollback;
 use crate::config::settings::Settings;
 use crate::config::validation::{check_content, check_schema};
@@ -82,11 +85,11 @@ pub struct Published {
 #[derive(Debug)]
 pub struct Preview {
     /// The content of the new release.
-    pub content: Content,
+    pub content: Arc<Content>,
     /// The number of the live release.
     pub base: Option<u64>,
     /// The content of the live release, which is empty if there isn't one.
-    pub base_content: Arc<Content>,
+    pub base_content: Arc<SummarizedContent>,
     /// The number of the release that's currently being rolled out.
     active_rollout: Option<u64>,
     /// The keys that are already secret and will stay that way.
@@ -155,14 +158,21 @@ pub async fn publish(
         let is_own_condition =
             preview.checked_latest.is_some() && request.expected_latest.is_none();
         let now_ms = coordinator.handle.wall_clock_ms();
-        let command = preview.into_command(request, caller, now_ms);
+        let proposed =
+            ProposedContent::new(coordinator, &request.set, Arc::clone(&preview.content));
+        let command = preview.into_command(request, caller, proposed.stored.clone(), now_ms);
         let (revision, outcome) = coordinator
             .handle
             .run(caller.clone(), command)
             .await
             .map_err(Error::Write)?;
         match outcome {
-            PublishOutcome::Published { version } => return Ok(Published { version, revision }),
+            PublishOutcome::Published { version } => {
+                // Fill the cache while we still have the content. The release has been published
+                // even if this fails, and the next read will try again.
+                _ = release::local(coordinator, caller, &request.set, Some(version)).await;
+                return Ok(Published { version, revision });
+            }
             PublishOutcome::Outdated => {}
             PublishOutcome::NoClients(missing) => return Err(missing.into()),
             // A rollout has started since we checked. The command can only abort the rollout it
@@ -203,22 +213,17 @@ pub async fn preview(
     let set = &request.set;
     let (mut preview, mut new_secrets) = compose(coordinator, caller, settings, request).await?;
     let live = &preview.base_content.items;
-    let changed = preview
-        .content
-        .items
-        .iter()
-        .filter(|(key, item)| live.get(*key) != Some(*item))
-        .collect();
-    secrets::check_readable(coordinator, caller, set, &settings.vault, changed).await?;
     let content = &preview.content;
-    check_content(coordinator, caller, set, content).await?;
+    let draft = Draft::new(&content.items, &preview.base_content);
+    secrets::check_readable(coordinator, caller, set, &settings.vault, draft.changed()).await?;
+    check_content(coordinator, caller, set, &draft).await?;
     // Rollbacks are exempt from the remaining checks, because they're urgent and can't fix a key.
     let Source::Changes(edits) = &request.source else {
         return Ok(preview);
     };
     let base = &preview.base_content;
     check_schema(coordinator, caller, settings, content, base, &new_secrets).await?;
-    let check = || edits.check_spellings(live, &content.items, &preview.secret_keys);
+    let check = || edits.check_spellings(live, &draft, &preview.secret_keys);
     coordinator
         .render(caller, size(live) + size(&content.items), check)
         .await?;
@@ -248,7 +253,7 @@ impl Preview {
     pub fn is_unchanged(&self) -> bool {
         self.base.is_some()
             && self.active_rollout.is_none()
-            && self.content == *self.base_content
+            && *self.content == **self.base_content
             && self.not_secret.is_empty()
     }
 
@@ -273,7 +278,13 @@ impl Preview {
         Ok(())
     }
 
-    fn into_command(self, request: &PublishRequest, caller: &Identity, now_ms: u64) -> Publish {
+    fn into_command(
+        self,
+        request: &PublishRequest,
+        caller: &Identity,
+        content: Bytes,
+        now_ms: u64,
+    ) -> Publish {
         let about = ReleaseMetadata {
             message: request.message.clone(),
             author: caller.user.clone(),
@@ -285,7 +296,7 @@ impl Preview {
         };
         Publish {
             set: request.set.prefix(),
-            content: self.content.write(),
+            content,
             about: about.write(),
             base: self.base,
             not_secret: self.not_secret,
@@ -354,7 +365,7 @@ async fn compose(
     to_seal.extend(secret_keys.iter().filter(is_changed).cloned());
     let sealed = secrets::seal(coordinator, caller, set, vault, &to_seal, &mut content).await?;
     let preview = Preview {
-        content,
+        content: Arc::new(content),
         base,
         base_content,
         active_rollout: active.map(|rollout| rollout.version),

@@ -5,15 +5,37 @@ use std::sync::Arc;
 use bytes::Bytes;
 use configuration::release::Release;
 use configuration::set::ConfigSet;
+use configuration::summary::SummarizedContent;
 use model::{Identity, KeyRange, RangeRequest, Revision};
 use recipes::config::{Content, about_key, number, part, release_key};
 
-use crate::config::cache::Key;
+use crate::cache::{Cache, Key};
 use crate::config::error::Error;
 use crate::config::held_release::ReleaseId;
 use crate::config::metadata::ReleaseMetadata;
 use crate::config::store::{confirm_reads, read_part};
 use crate::coordinator::Coordinator;
+
+/// Content that this member is about to propose. As long as this exists, loading the new release
+/// doesn't have to parse the stored form.
+pub(super) struct ProposedContent {
+    pub(super) stored: Bytes,
+    content: Arc<Content>,
+}
+
+impl ProposedContent {
+    pub(super) fn new(
+        coordinator: &Coordinator,
+        set: &ConfigSet,
+        content: Arc<Content>,
+    ) -> Arc<Self> {
+        let stored = content.write();
+        let proposed = Arc::new(Self { stored, content });
+        let cache = &coordinator.shared.cache;
+        cache.set_hint(Key::Proposed(set.prefix()), &proposed);
+        proposed
+    }
+}
 
 /// Returns the number of the live release. The read is linearizable.
 ///
@@ -39,7 +61,7 @@ pub async fn content(
     caller: &Identity,
     set: &ConfigSet,
     version: u64,
-) -> Result<Arc<Content>, Error> {
+) -> Result<Arc<SummarizedContent>, Error> {
     confirm_reads(coordinator).await?;
     let release = local(coordinator, caller, set, Some(version))
         .await?
@@ -59,7 +81,7 @@ pub async fn content_or_empty(
     caller: &Identity,
     set: &ConfigSet,
     version: Option<u64>,
-) -> Result<Arc<Content>, Error> {
+) -> Result<Arc<SummarizedContent>, Error> {
     let found = local(coordinator, caller, set, version).await?;
     Ok(found.map_or_else(Arc::default, |release| Arc::clone(release.content())))
 }
@@ -140,6 +162,7 @@ pub(super) async fn load(
     key: Bytes,
     made_at: Revision,
 ) -> Result<Option<Arc<Release>>, Error> {
+    let cache = &coordinator.shared.cache;
     let cache_key = Key::Release(key.clone(), made_at);
     let read = || async {
         let _permit = coordinator
@@ -154,15 +177,24 @@ pub(super) async fn load(
         let Some(kv) = stored.filter(|kv| kv.mod_revision == made_at) else {
             return Ok((None, 0));
         };
-        let parse = || Content::read(&kv.value).map(Release::new);
+        let parse = || parse(cache, set, &kv.value);
         let release = coordinator.render(caller, kv.value.len(), parse).await;
-        let bytes = release.as_ref().map_or(0, Release::memory);
-        Ok((release.map(Arc::new), bytes))
+        let bytes = release.as_deref().map_or(0, Release::memory);
+        Ok((release, bytes))
     };
-    let cached = coordinator
-        .shared
-        .configs
-        .cache
-        .get_or_make(caller.tenant(), cache_key, read);
+    let cached = cache.get_or_make(caller.tenant(), cache_key, read);
     cached.await.map(Arc::unwrap_or_clone)
+}
+
+/// Builds a release from its stored form, reusing whatever it has in common with the last release
+/// that we loaded for the set.
+fn parse(cache: &Cache, set: &ConfigSet, stored: &[u8]) -> Option<Arc<Release>> {
+    let content = match cache.hint::<ProposedContent>(&Key::Proposed(set.prefix())) {
+        Some(proposed) if proposed.stored == stored => Arc::clone(&proposed.content),
+        _ => Arc::new(Content::read(stored)?),
+    };
+    let last_loaded = Key::LastLoaded(set.prefix());
+    let release = Arc::new(Release::new(content, cache.hint(&last_loaded).as_deref()));
+    cache.set_hint(last_loaded, &release);
+    Some(release)
 }

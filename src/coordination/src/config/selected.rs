@@ -12,7 +12,7 @@ use model::{Identity, KeyRange, RangeRequest, Revision};
 use node::{Consistency, Freshness, Unavailable};
 use recipes::config::part;
 
-use crate::config::cache::Key;
+use crate::cache::Key;
 use crate::config::error::Error;
 use crate::config::held_release::{HeldRelease, ReleaseId};
 use crate::config::release::{identify, load, locate};
@@ -160,7 +160,7 @@ pub async fn document(
     };
     let key = Key::Document(format!("{} {:?}", scoped(set, variant), release.id));
     let make = || coordinator.render(caller, release.size(), render);
-    let cache = &coordinator.shared.configs.cache;
+    let cache = &coordinator.shared.cache;
     cache.get_or_make(caller.tenant(), key, make).await
 }
 

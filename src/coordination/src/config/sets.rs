@@ -11,6 +11,7 @@ use configuration::report::{Report, Status};
 use configuration::secret::{Vault, is_sealed};
 use configuration::set::ConfigSet;
 use model::{Identity, KeyRange, RangeRequest, Revision};
+use node::{Entry, FolderRequest};
 use recipes::config::{Content, Item, Rollout, all_sets, number, part, parts_of};
 use recipes::names::Namespace;
 
@@ -47,10 +48,11 @@ pub struct Summary {
 /// that could belong to a different set.
 pub type Found = (Option<ConfigSet>, Bytes);
 
-/// Finds the set that owns the first key in `range`, and returns it along with the store revision.
+/// Finds the set that owns the first key in `range`, and returns it along with the revision
+/// that it was read at.
 ///
-/// `range` must lie within the sets of `namespace`. The read happens at revision `at`, or at the
-/// latest revision if `at` is zero.
+/// `range` must extend to the end of the sets of `namespace`. The read happens at revision `at`, or
+/// at the latest revision if `at` is zero.
 ///
 /// # Errors
 ///
@@ -62,17 +64,19 @@ pub async fn next_set(
     range: &KeyRange,
     at: Revision,
 ) -> Result<(Revision, Option<Found>), node::Error> {
-    let serializable = at > Revision::ZERO;
-    let read = RangeRequest {
-        keys_only: true,
-        serializable,
-        ..RangeRequest::new(range.clone()).at(at).with_limit(1)
+    // Unlike a range read, this doesn't count the remaining keys.
+    let first = FolderRequest {
+        prefix: all_sets(namespace).into(),
+        from: range.start().clone(),
+        revision: at,
+        limit: 1,
+        serializable: at > Revision::ZERO,
+        names_only: true,
+        ..FolderRequest::default()
     };
-    let read = coordinator.handle.range(caller, read).await?;
-    Ok((
-        read.revision,
-        read.kvs.first().map(|kv| set_of_key(namespace, &kv.key)),
-    ))
+    let first = coordinator.handle.folder(caller, first).await?;
+    let found = first.entries.into_iter().find_map(Entry::into_key);
+    Ok((first.at, found.map(|kv| set_of_key(namespace, &kv.key))))
 }
 
 /// Summarizes the state of a set.

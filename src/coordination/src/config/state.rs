@@ -8,16 +8,14 @@ use configuration::release::Release;
 use model::Revision;
 use parking_lot::Mutex;
 
-use crate::config::cache::Cache;
 use crate::config::feed::Feeds;
 use crate::config::held_release::ReleaseId;
 use crate::config::shared::{Shared, SharedValues};
 
 /// A member's shared config state. Nothing here checks permissions, so a request must check them
 /// itself before fetching a value.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ConfigState {
-    pub(super) cache: Cache,
     pub(super) feeds: Feeds,
     /// The releases that streams and requests are holding, keyed by tenant, store key, and
     /// revision. They may already have been evicted from the cache.
@@ -30,19 +28,6 @@ pub(crate) struct ConfigState {
     /// Each set's counts, keyed by its prefix. They're stored with the IDs of the live release and
     /// the rollout's release, in that order.
     pub(super) counts: Mutex<BTreeMap<Bytes, ([ReleaseId; 2], SetCounts)>>,
-}
-
-impl ConfigState {
-    pub(crate) fn new(cache_bytes_max: usize) -> Self {
-        Self {
-            cache: Cache::new(cache_bytes_max),
-            feeds: Feeds::default(),
-            releases: SharedValues::default(),
-            transitions: SharedValues::default(),
-            texts: SharedValues::default(),
-            counts: Mutex::default(),
-        }
-    }
 }
 
 /// The result of advancing a stream to the next configuration. Streams with the same key share the

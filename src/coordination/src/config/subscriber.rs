@@ -15,7 +15,7 @@ use configuration::selection::Selection;
 use model::{Identity, KeyRange, Revision};
 use recipes::config::release_key;
 
-use crate::config::cache::Key;
+use crate::cache::Key;
 use crate::config::changes::Changes;
 use crate::config::error::Error;
 use crate::config::held_release::{HeldRelease, ReleaseId};
@@ -206,7 +206,8 @@ impl Subscriber {
         let counted = || async move {
             let key = Key::Event(format!("{} {:?}", self.variant, release.id));
             let make = || coordinator.render(caller, release.size(), render);
-            let text: Arc<Bytes> = configs
+            let text: Arc<Bytes> = coordinator
+                .shared
                 .cache
                 .get_or_make(caller.tenant(), key, make)
                 .await?;

@@ -6,12 +6,13 @@
 use std::time::Duration;
 
 use configuration::flags::{self, InvalidFlag};
-use configuration::item::{Items, check_depth, check_memory, size};
+use configuration::item::{Items, check_depth};
 use configuration::schema::{Candidate, Checker, Limits};
 use configuration::set::ConfigSet;
+use configuration::summary::Draft;
 use model::Identity;
 use node::Unavailable;
-use recipes::config::Content;
+use recipes::config::{Content, Item};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
@@ -29,13 +30,16 @@ pub(super) async fn check_content(
     coordinator: &Coordinator,
     caller: &Identity,
     set: &ConfigSet,
-    content: &Content,
+    draft: &Draft<'_>,
 ) -> Result<(), Error> {
-    check_memory(&content.items)?;
-    coordinator
-        .render(caller, size(&content.items), || check_depth(&content.items))
-        .await?;
-    check_flags(coordinator, caller, set, &content.items).await
+    draft.check_memory()?;
+    let items = draft.unchecked();
+    let bytes = items.iter().map(|(key, item)| key.len() + item.value.len());
+    let check = || {
+        check_depth(&items)?;
+        check_flags(set, &items)
+    };
+    coordinator.render(caller, bytes.sum(), check).await
 }
 
 /// Validates the feature flags among `items`, which must be in their stored form.
@@ -43,20 +47,12 @@ pub(super) async fn check_content(
 /// # Errors
 ///
 /// Returns [`Error::InvalidFlags`] with the first 20 problems.
-async fn check_flags(
-    coordinator: &Coordinator,
-    caller: &Identity,
-    set: &ConfigSet,
-    items: &Items,
-) -> Result<(), Error> {
-    let find_invalid = || -> Vec<InvalidFlag> {
-        items
-            .iter()
-            .filter_map(|(key, item)| flags::check(key, item).err())
-            .take(INVALID_FLAGS_MAX)
-            .collect()
-    };
-    let flags = coordinator.render(caller, size(items), find_invalid).await;
+fn check_flags(set: &ConfigSet, items: &[(&String, &Item)]) -> Result<(), Error> {
+    let flags: Vec<_> = items
+        .iter()
+        .filter_map(|(key, item)| flags::check(key, item).err())
+        .take(INVALID_FLAGS_MAX)
+        .collect();
     let Some(InvalidFlag { pointer, detail }) = flags.first() else {
         return Ok(());
     };

@@ -7,9 +7,13 @@
 use std::sync::Arc;
 
 use model::{ClaimEnd, LeaseEnd, Revision};
+use recipes::Resource;
 use recipes::lock::ClaimId;
 
 use crate::session::Notice;
+
+/// The overhead of each string.
+pub(super) const TEXT_BYTES: usize = 48;
 
 /// The history of one lock or election.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +36,7 @@ pub struct CompleteSince {
     pub short_ms: u64,
 }
 
-/// The period during which a claim was at the head of its wait queue.
+/// The period during which a claim held its lock or led its election.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hold {
     /// The claim's fencing token.
@@ -47,6 +51,26 @@ pub struct Hold {
     pub since_ms: Option<u64>,
     /// How the hold ended, or `None` if it's the current hold.
     pub end: Option<End>,
+}
+
+/// A hold that ended abnormally, on any kind of lock or an election.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Loss {
+    /// The event that ended the hold.
+    pub position: Position,
+    /// The lock or election.
+    pub resource: Resource,
+    /// The hold, which always has an end.
+    pub hold: Hold,
+}
+
+/// Identifies and orders the events that end holds, in the same way on every member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Position {
+    /// The event's revision.
+    pub revision: Revision,
+    /// The event's index within its revision.
+    pub index: u32,
 }
 
 /// When and why a hold ended.
@@ -79,6 +103,24 @@ pub struct Break {
     pub reason: Option<String>,
 }
 
+impl Hold {
+    /// Returns when the hold ended, or zero if it hasn't.
+    pub(super) fn until_ms(&self) -> u64 {
+        self.end.as_ref().map_or(0, |end| end.at_ms)
+    }
+
+    /// Returns the memory used by the hold's strings.
+    pub(super) fn text_bytes(&self) -> usize {
+        let text = |text: Option<&str>| TEXT_BYTES + text.map_or(0, str::len);
+        let details = self.end.as_ref().and_then(|end| end.cause.as_break());
+        text(self.name.as_deref())
+            + self.owner.as_deref().map_or(0, |owner| text(Some(owner)))
+            + details.map_or(0, |details| {
+                text(details.by.as_deref()) + text(details.reason.as_deref())
+            })
+    }
+}
+
 impl Cause {
     /// Returns the details of the break, if the claim was broken.
     #[must_use]
@@ -98,7 +140,7 @@ impl Cause {
         }
     }
 
-    /// Returns the name to use for this cause in logs.
+    /// Returns the name to use for this cause in logs and metrics.
     pub(super) const fn name(&self) -> &'static str {
         match self {
             Self::Released => "released",

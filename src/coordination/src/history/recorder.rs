@@ -1,5 +1,5 @@
-//! Runs the task that feeds applied changes to the tracker. On the leader, the task also logs
-//! claims that end abnormally.
+//! Runs the task that feeds applied changes to the tracker and records the losses that it finds. On
+//! the leader, the task also reports them.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -7,19 +7,23 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use consensus::{Leadership, block_in_place};
-use model::{Change, ClaimChange, LeaseEnd, LeaseId, Revision};
+use futures::future::{OptionFuture, join};
+use model::{Change, ClaimChange, Event, LeaseEnd, LeaseId, Revision};
 use node::privileged::{ApplyEvent, ApplyEventReceiver};
 use node::{Handle, Node};
 use parking_lot::Mutex;
-use recipes::{is_claim_or_session, wait_queue_of};
+use recipes::lock::SemaphoreLimit;
+use recipes::{ResourceKind, is_claim_or_session, wait_queue_of};
 use state::{ReadError, Reader};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::task::yield_now;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::sleep;
 
-use crate::history::hold::{Cause, End};
-use crate::history::tracker::Tracker;
-use crate::history::warnings::Warnings;
+use crate::history::hold::{Cause, End, Loss, Position};
+use crate::history::losses::Losses;
+use crate::history::reports::Reports;
+use crate::history::saver::{Saver, Unsaved};
+use crate::history::tracker::{Tracker, resource_of};
 use crate::session::ended_sessions::EndedSessions;
 
 /// How long we let batches accumulate in the inbox. Waking up costs more than processing a batch.
@@ -35,6 +39,10 @@ const KEYS_AT_ONCE: usize = 1024;
 #[derive(Debug, Default)]
 pub(crate) struct Recorded {
     pub(super) tracker: Mutex<Tracker>,
+    pub(super) losses: Mutex<Losses>,
+    /// The losses on their way to the file, or `None` if the member has no data directory.
+    pub(super) unsaved: Option<Unsaved>,
+    pub(super) reports: Reports,
     /// The tracker has processed every change up to and including this revision.
     revision: watch::Sender<Revision>,
 }
@@ -58,7 +66,7 @@ struct Recorder {
     /// The leases whose keys we still have to load because we missed some batches, or `None` if
     /// everything is loaded.
     unread_leases: Option<Vec<UnreadLease>>,
-    warnings: Warnings,
+    stopping: watch::Receiver<bool>,
     /// The number of events processed since we last yielded.
     events: usize,
 }
@@ -70,34 +78,50 @@ struct UnreadLease {
 
 pub(crate) fn start(node: &mut Node) -> Arc<Recorded> {
     let member = node.privileged();
-    let recorded = Arc::<Recorded>::default();
-    let recorder = Recorder {
-        recorded: Arc::clone(&recorded),
-        handle: node.handle(),
-        reader: member.reader().clone(),
-        leadership: member.leadership(),
-        // We also need the batches that have no claims, because readers wait for us to catch up to
-        // the store's revision.
-        apply_events: node.subscribe(|batch| !batch.changes.is_empty()),
-        revision: Revision::ZERO,
-        unread_leases: None,
-        warnings: Warnings::default(),
-        events: 0,
-    };
-    node.spawn("history", recorder.run());
+    let mut recorded = Recorded::default();
+    let saver = node.losses_file().map(|path| {
+        let saver = Saver::new(path, member.cluster_id());
+        block_in_place(|| saver.load(recorded.losses.get_mut()));
+        recorded.unsaved = Some(saver.inbox());
+        saver
+    });
+    let recorded = Arc::new(recorded);
+    member.serve_losses(Arc::clone(&recorded) as _);
+    let handle = node.handle();
+    // We also need the batches that have no claims, because readers wait for us to catch up to the
+    // store's revision.
+    let apply_events = node.subscribe(|batch| !batch.changes.is_empty());
+    let shared = Arc::clone(&recorded);
+    node.spawn_to_end("history", move |stopping| async move {
+        let recorder = Recorder {
+            recorded: Arc::clone(&shared),
+            handle,
+            reader: member.reader().clone(),
+            leadership: member.leadership(),
+            apply_events,
+            revision: Revision::ZERO,
+            unread_leases: None,
+            stopping,
+            events: 0,
+        };
+        let (running, finished) = oneshot::channel();
+        let recording = async {
+            recorder.run().await;
+            drop(running);
+        };
+        let saving = saver.map(|saver| saver.run(&shared.losses, finished));
+        join(recording, OptionFuture::from(saving)).await;
+    });
     recorded
 }
 
 impl Recorder {
-    /// Records history until the apply worker exits.
+    /// Records history until the member stops or the apply worker exits.
     async fn run(mut self) {
         loop {
-            let wake = self.warnings.window_end();
             tokio::select! {
                 biased;
-                () = sleep_until(wake.unwrap_or_else(Instant::now)), if wake.is_some() => {
-                    self.warnings.close_window();
-                }
+                _ = self.stopping.changed() => return self.drain().await,
                 event = self.apply_events.recv() => match event {
                     Some(event) => self.handle_event(event).await,
                     None => return,
@@ -114,12 +138,16 @@ impl Recorder {
     async fn catch_up(&mut self) {
         loop {
             self.load_some().await;
-            while let Some(event) = self.apply_events.try_recv() {
-                self.handle_event(event).await;
-            }
-            if self.unread_leases.is_none() {
+            self.drain().await;
+            if self.unread_leases.is_none() || *self.stopping.borrow() {
                 return;
             }
+        }
+    }
+
+    async fn drain(&mut self) {
+        while let Some(event) = self.apply_events.try_recv() {
+            self.handle_event(event).await;
         }
     }
 
@@ -135,8 +163,19 @@ impl Recorder {
                     }
                 }
                 self.revision = self.revision.max(batch.revision);
+                if self.unread_leases.is_none() {
+                    self.recorded.losses.lock().coverage.extend(self.revision);
+                }
             }
-            ApplyEvent::Missed => self.begin_loading(),
+            ApplyEvent::Missed => {
+                if self.revision > Revision::ZERO && self.is_leader() {
+                    tracing::warn!(
+                        "the lock history fell behind, so some lost claims may not have been \
+                         logged or counted"
+                    );
+                }
+                self.begin_loading();
+            }
         }
     }
 
@@ -151,29 +190,68 @@ impl Recorder {
             cause: Cause::WithSession(LeaseEnd::Closed),
         };
         let mut sessions = EndedSessions::default();
-        for event in events.iter() {
+        let revision = claims.change.revision;
+        let mut losses = Vec::new();
+        for (event, index) in events.iter().zip(0..) {
             let end = if sessions.follow(event, &claims.cause) {
                 &with_session
             } else {
                 &stated
             };
-            let abnormal = self
-                .recorded
-                .tracker
+            let is_lost = end.cause.is_abnormal();
+            let limit = is_lost.then(|| self.limit_before(event, revision));
+            let tracker = &self.recorded.tracker;
+            let lost = tracker
                 .lock()
-                .record_end(event, end, &claims.owners);
-            if let Some(hold) = abnormal
-                && let Some(end) = &hold.end
-                && matches!(*self.leadership.borrow(), Leadership::Leader { .. })
-            {
-                self.warnings.warn(&event.kv.key, &hold, end);
-            }
+                .record_end(event, end, &claims.owners, limit.flatten());
+            losses.extend(lost.map(|(resource, hold)| Loss {
+                position: Position { revision, index },
+                resource,
+                hold,
+            }));
             self.count_event().await;
+        }
+        if !losses.is_empty() {
+            self.record(losses);
         }
         for event in events.iter() {
             self.recorded.tracker.lock().follow(event, claims.at_ms);
             self.count_event().await;
         }
+    }
+
+    /// If `event` is about a claim on a semaphore, returns the limit that applied before
+    /// `revision`.
+    fn limit_before(&self, event: &Event, revision: Revision) -> Option<SemaphoreLimit> {
+        let key = &event.kv.key;
+        wait_queue_of(key).filter(|(kind, _)| *kind == ResourceKind::Semaphores)?;
+        let record = resource_of(key)?.record();
+        let read = |revision| self.reader.get_at(&record, revision);
+        // If that revision has just been compacted, the current limit is our best guess.
+        let before = Revision::new(revision.get() - 1);
+        let kv = block_in_place(|| read(before).or_else(|_| read(Revision::ZERO))).ok()??;
+        Some(SemaphoreLimit::read(&kv.value))
+    }
+
+    /// Records and reports the losses of one revision.
+    fn record(&self, mut losses: Vec<Loss>) {
+        // While the tracker is loading, it can mistake a waiter for a holder.
+        if self.unread_leases.is_none() {
+            let mut known = self.recorded.losses.lock();
+            // After a crash, the member may apply entries whose losses it has already saved.
+            losses.retain(|loss| known.add(loss.clone()));
+            drop(known);
+            if let Some(unsaved) = &self.recorded.unsaved {
+                unsaved.add(&losses);
+            }
+        }
+        if self.is_leader() {
+            self.recorded.reports.report(&losses);
+        }
+    }
+
+    fn is_leader(&self) -> bool {
+        matches!(*self.leadership.borrow(), Leadership::Leader { .. })
     }
 
     /// Tracks changes to keys that have no lease.
@@ -220,6 +298,8 @@ impl Recorder {
             self.unread_leases = None;
             let now_ms = self.handle.wall_clock_ms();
             self.recorded.tracker.lock().finish_loading(now_ms);
+            let coverage = &mut self.recorded.losses.lock().coverage;
+            coverage.resume(self.revision, now_ms);
         }
         yield_now().await;
     }

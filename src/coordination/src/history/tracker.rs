@@ -2,30 +2,33 @@
 //!
 //! An event doesn't say whether a claim was holding or waiting, so we keep a fixed-size entry for
 //! every live claim, along with the name of every live session. A free lock needs no state.
+//! Locks that can have several holders are left to [`SharedClaims`].
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use model::{Event, EventKind, KeyValue, LeaseId, Revision, namespace_of};
-use recipes::lock::{ClaimId, Suffix};
+use recipes::lock::{ClaimId, SemaphoreLimit, Suffix};
+use recipes::names::Namespace;
 use recipes::session::is_session_record;
-use recipes::{ResourceKind, wait_queue_of};
+use recipes::{Resource, ResourceKind, claim_of_key, wait_queue_of};
 
 use crate::history::archive::{Archive, NameHash};
 use crate::history::hold::{Cause, End, History, Hold};
+use crate::history::shared_claims::SharedClaims;
 use crate::session::SessionRecord;
 
 /// A claim's wait queue and token.
 type Position = (NameHash, Revision);
 
-/// The live claims and the finished holds.
+/// The live claims, and the holds that ended normally.
 #[derive(Debug, Default)]
 pub(super) struct Tracker {
     hasher: RandomState,
     claims: BTreeMap<Position, Claim>,
+    shared: SharedClaims,
     /// Session names, keyed by namespace and lease.
     names: BTreeMap<(NameHash, LeaseId), Arc<str>>,
     /// The locks that have waiters.
@@ -60,6 +63,7 @@ impl Tracker {
     /// [`Self::insert`].
     pub(super) fn begin_loading(&mut self) {
         self.claims.clear();
+        self.shared = SharedClaims::default();
         self.names.clear();
         self.contended.clear();
         self.loaded_at_ms = None;
@@ -70,8 +74,8 @@ impl Tracker {
         self.archive.note_gap(now_ms);
     }
 
-    /// If `event` ends a hold, records that hold. Returns the claim if the way it ended warrants a
-    /// warning.
+    /// If `event` ends a hold, archives the hold, or returns it if it ended abnormally. For a claim
+    /// on a semaphore, `limit` is the limit before the event.
     ///
     /// Call this for all of a revision's events before passing any of them to [`Self::follow`]. The
     /// order matters because the revision that deletes a holder can also delete its name, or a
@@ -81,7 +85,8 @@ impl Tracker {
         event: &Event,
         end: &End,
         owners: &BTreeMap<LeaseId, Arc<str>>,
-    ) -> Option<Hold> {
+        limit: Option<SemaphoreLimit>,
+    ) -> Option<(Resource, Hold)> {
         let ended = event.previous.as_ref()?;
         let (kind, prefix) = wait_queue_of(&ended.key)?;
         let is_moved =
@@ -94,31 +99,37 @@ impl Tracker {
         let wait_queue = self.hash(prefix);
         let token = ended.create_revision;
         let first = self.first(wait_queue);
-        let has_waited = first.is_some_and(|(first, _)| first < token);
         let own = first.filter(|(first, _)| *first == token);
-        if own.is_some_and(|(_, claim)| !claim.session.is_some()) {
+        let has_waited = first.is_some_and(|(first, _)| first < token);
+        if has_waited || own.is_some_and(|(_, claim)| !claim.session.is_some()) {
             return None;
         }
         let mut end = end.clone();
         if is_moved && end.cause == Cause::Released {
             end.cause = Cause::Broken(Arc::default());
         }
+        let is_lost = end.cause.is_abnormal();
         let hold = Hold {
             token,
             id: ClaimId::from_kv(ended),
             name: self.names.get(&(namespace, ended.lease)).cloned(),
             owner: owners.get(&ended.lease).cloned(),
             since_ms: own.and_then(|(_, claim)| claim.since_ms),
-            end: Some(end.clone()),
+            end: Some(end),
         };
-        if has_waited {
-            return end.cause.as_break().map(|_| hold);
+        if !is_lost {
+            if has_history(kind) && self.loaded_at_ms.is_some() {
+                self.archive.add(namespace, wait_queue, hold);
+            }
+            return None;
         }
-        let abnormal = end.cause.is_abnormal().then(|| hold.clone());
-        if has_history(kind) && self.loaded_at_ms.is_some() {
-            self.archive.add(namespace, wait_queue, hold);
+        if has_history(kind) {
+            // etcd clients can give their keys any name, so the key may not end in a claim ID.
+            return Some((resource_of(&hold.id.key_in(prefix))?, hold));
         }
-        abnormal
+        let resource = resource_of(&ended.key)?;
+        let was_holding = self.shared.is_holding(&resource, ended, limit);
+        was_holding.then_some((resource, hold))
     }
 
     /// Updates the claims and session names for an event that was proposed at `at_ms`.
@@ -133,6 +144,7 @@ impl Tracker {
             let namespace = self.namespace_of(&previous.key);
             self.names.remove(&(namespace, previous.lease));
         } else if event.kind == EventKind::Delete {
+            self.shared.remove(previous);
             self.remove_claim(previous, at_ms);
         }
     }
@@ -161,10 +173,13 @@ impl Tracker {
                 Some(name) => self.names.insert(session, name.into()),
                 None => self.names.remove(&session),
             };
+        } else {
+            self.shared.insert(kv);
         }
     }
 
-    /// Returns the holds in the wait queue at `prefix` that started at or before `at_ms`.
+    /// Returns the holds in the wait queue at `prefix` that started at or before `at_ms`, except
+    /// for losses.
     ///
     /// The current hold's owner isn't filled in, since it's still available from the lease.
     pub(super) fn history(&self, prefix: &[u8], at_ms: u64) -> History {
@@ -185,10 +200,6 @@ impl Tracker {
                 end: None,
             });
         }
-        history.holds.sort_by_key(|hold| Reverse(hold.token));
-        // Between `record_end` and `follow`, a hold that has ended is still at the head of its
-        // queue, so it shows up twice.
-        history.holds.dedup_by_key(|hold| hold.token);
         history
     }
 
@@ -260,8 +271,18 @@ impl Tracker {
     }
 }
 
-/// Returns whether we keep a history for this kind of resource. The other kinds can have several
-/// holders at once.
+/// Returns the resource that a claim's key belongs to, unless the REST API has no name for it.
+pub(super) fn resource_of(key: &[u8]) -> Option<Resource> {
+    let (namespace, _) = namespace_of(key)?;
+    let namespace = Namespace::parse(str::from_utf8(namespace).ok()?).ok()?;
+    let (Resource { kind, name, .. }, _) = claim_of_key(&namespace, key)?;
+    let resource = Resource::new(namespace, kind, &name).ok()?;
+    // A name that's escaped in another way is a different lock.
+    key.starts_with(&resource.prefix()).then_some(resource)
+}
+
+/// Returns whether we keep a full history for this kind of resource. The other kinds can have
+/// several holders at once, and we only record their losses.
 const fn has_history(kind: ResourceKind) -> bool {
     matches!(kind, ResourceKind::Locks | ResourceKind::Elections)
 }

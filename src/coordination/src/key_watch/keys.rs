@@ -12,8 +12,7 @@ use crate::coordinator::Coordinator;
 use crate::key_watch::resumable::{ResumableWatch, WatchUpdate};
 use crate::read_at::bytes_of;
 
-/// The maximum number of keys in a snapshot. Each time we read a part, the store also counts the
-/// keys in the rest of the range, so the total work is quadratic in the number of parts.
+/// The maximum number of keys in a snapshot.
 const SNAPSHOT_KEYS_MAX: usize = 50_000;
 
 const PART_KEYS_MAX: i64 = 500;

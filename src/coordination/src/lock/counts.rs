@@ -6,12 +6,13 @@ use std::convert::Infallible;
 use bytes::Bytes;
 use consensus::block_in_place;
 use model::{Identity, KeyRange, KeyValue, RangeRequest, Revision};
-use node::Error;
 use node::privileged::KEYS_AT_ONCE;
+use node::{Error, Totals};
 use recipes::lock::{ClaimTarget, Contenders, SemaphoreLimit, readers};
 use recipes::{Contender, WaitQueue};
 
 use crate::coordinator::Coordinator;
+use crate::read_at::ReadAt;
 
 /// The claim counts for one wait queue at one revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +54,8 @@ pub fn first_since(coordinator: &Coordinator, prefix: &[u8], token: Revision) ->
     coordinator.reader().first_since(prefix, token)
 }
 
-/// Counts the claims in the target's wait queue by reading the entire queue.
+/// Counts the claims in the target's wait queue. The first count at a revision reads the entire
+/// queue.
 ///
 /// This member must already have applied `revision`.
 ///
@@ -68,37 +70,47 @@ pub async fn count(
     target: &ClaimTarget,
     revision: Revision,
 ) -> Result<ClaimCounts, Error> {
-    let read = |range| RangeRequest {
-        serializable: true,
-        ..RangeRequest::new(range).at(revision)
-    };
-    let mut wait_queues = Vec::new();
+    let at = coordinator.at(identity, revision);
     let mut limit = None;
-    for prefix in target.wait_queues() {
-        let kvs = coordinator
-            .handle
-            .range(identity, read(KeyRange::prefix(prefix.clone())))
-            .await?
-            .kvs;
-        wait_queues.push((prefix, kvs));
-    }
     if let ClaimTarget::Permits { limit: key, .. } = target {
-        let kvs = coordinator
-            .handle
-            .range(identity, read(KeyRange::Single(key.clone())))
-            .await?
-            .kvs;
-        limit = kvs.first().map(|kv| SemaphoreLimit::read(&kv.value));
+        let record = at.key(key.clone()).await?;
+        limit = record.map(|kv| SemaphoreLimit::read(&kv.value));
+    }
+    let claims = KeyRange::prefix(target.wait_queue().clone());
+    let compute = async {
+        let value = read_counts(at, target, limit).await?;
+        Ok(Totals {
+            value,
+            keys: value.counts.positions,
+            bytes: 0,
+        })
+    };
+    let counts = coordinator
+        .handle
+        .page_totals(identity, &claims, revision, compute, |error| error);
+    Ok(*counts.await?)
+}
+
+async fn read_counts(
+    at: ReadAt<'_>,
+    target: &ClaimTarget,
+    limit: Option<SemaphoreLimit>,
+) -> Result<ClaimCounts, Error> {
+    let mut wait_queues = Vec::new();
+    for prefix in target.wait_queues() {
+        let claims = RangeRequest::new(KeyRange::prefix(prefix.clone()));
+        wait_queues.push((prefix, at.range(claims).await?.kvs));
     }
     if wait_queues.iter().all(|(_, kvs)| kvs.len() <= KEYS_AT_ONCE) {
         return Ok(ClaimCounts::new(target, wait_queues, limit));
     }
     // A long queue is slow to count, so we use `block_in_place` to avoid delaying other tasks. The
     // permit limits each tenant to one thread.
-    let _permit = coordinator
+    let _permit = at
+        .coordinator
         .shared
         .watched_keys
-        .acquire_permit(identity.tenant())
+        .acquire_permit(at.caller.tenant())
         .await;
     Ok(block_in_place(|| {
         ClaimCounts::new(target, wait_queues, limit)

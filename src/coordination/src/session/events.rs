@@ -1,7 +1,8 @@
 //! Streams the changes to a session's claims and candidacies.
 //!
 //! An open stream doesn't keep the session alive, since a proxy may hold on to a dead client's
-//! connection. Closing the stream doesn't affect the session either.
+//! connection. Closing the stream doesn't affect the session either, unless the client has asked
+//! us to [withdraw its queued claims](Events::withdraw_queued).
 //!
 //! Whenever the session's keys change, the stream rereads the affected claims and sends whatever
 //! differs from their last known state. After a gap, it rereads all of them, so it only misses
@@ -42,6 +43,7 @@ use crate::session::claims::{CLAIMS_MAX, ClaimState, SessionClaim, claims_among,
 use crate::session::feed::{FeedEvent, Loss, SessionChange, SessionFeed};
 use crate::session::notice::Notice;
 use crate::session::open::{find_own, find_record, open_feed};
+use crate::session::queued_claims::QueuedClaims;
 use crate::session::record::SessionRecord;
 
 /// The memory used by each known claim. This includes the future that waits for the claim to be
@@ -99,6 +101,8 @@ pub struct Events {
     feed: SessionFeed,
     /// The state of each claim, as we last sent it.
     claims: BTreeMap<ClaimName, KnownClaim>,
+    /// This is separate from `claims`, which is incomplete if a disconnect interrupts a read.
+    queued: QueuedClaims,
     /// The reservation for `claims` and `decisions`, or `None` while they're small enough to fit in
     /// the request's own memory allowance.
     memory: Option<MemoryReservation>,
@@ -220,6 +224,7 @@ impl Events {
             has_retry: false,
             feed,
             claims: BTreeMap::new(),
+            queued: QueuedClaims::default(),
             memory: None,
             decisions: FuturesUnordered::new(),
             trigger: None,
@@ -350,6 +355,14 @@ impl Events {
     pub fn stop(&mut self) {
         self.trigger = None;
         self.is_over = true;
+    }
+
+    /// Withdraws the claims that are still waiting, now that the client has disconnected. Does
+    /// nothing if it was this member that ended the stream.
+    pub fn withdraw_queued(&mut self) {
+        if !self.is_over {
+            std::mem::take(&mut self.queued).withdraw(&self.coordinator, &self.caller);
+        }
     }
 
     fn end(&mut self) {
@@ -498,9 +511,9 @@ impl Events {
         }
         let name = (resource.url(), claim.id);
         self.claims.insert(name.clone(), now);
-        let is_watched = known.is_some_and(|known| {
-            known.claim.listed.create_revision == claim.token && !known.is_unwatched
-        });
+        let known = known.filter(|known| known.claim.listed.create_revision == claim.token);
+        self.queued.update(&claim, state, known.is_none());
+        let is_watched = known.is_some_and(|known| !known.is_unwatched);
         match state {
             ClaimState::Unknown => self.retry_later(&name),
             ClaimState::Queued if !is_watched => {
@@ -531,6 +544,8 @@ impl Events {
 
     /// Reports that a claim was lost even though its session is still alive.
     async fn remove_claim(&mut self, known: KnownClaim) {
+        let [_, record] = &known.keys;
+        self.queued.remove(record);
         #[cfg(feature = "seeded-bugs")]
         if model::seeded_bug("lost event that is dropped") {
             return;

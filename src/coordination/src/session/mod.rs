@@ -11,6 +11,7 @@ pub(crate) mod feed;
 mod holdings;
 mod notice;
 pub(crate) mod open;
+mod queued_claims;
 mod record;
 pub(crate) mod renewal;
 

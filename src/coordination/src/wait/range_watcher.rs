@@ -241,7 +241,12 @@ impl Coordinator {
         self.read_keys(caller, RangeRequest::new(range)).await
     }
 
-    async fn read_keys(&self, caller: &Identity, read: RangeRequest) -> Result<Keys, Error> {
+    pub(crate) async fn read_keys(
+        &self,
+        caller: &Identity,
+        read: RangeRequest,
+    ) -> Result<Keys, Error> {
+        let pinned = Some(read.revision).filter(|revision| *revision > Revision::ZERO);
         let read = self.handle.range(caller, read).await?;
         let bytes = read.kvs.iter().map(bytes_of).sum();
         let is_long = read.kvs.len() > KEYS_AT_ONCE;
@@ -258,7 +263,7 @@ impl Coordinator {
         };
         Ok(Keys {
             by_name,
-            revision: read.revision,
+            revision: pinned.unwrap_or(read.revision),
             bytes,
         })
     }
@@ -287,13 +292,12 @@ impl Coordinator {
         );
         // If the user is over the limit, reject the request before doing an expensive read.
         memory.grow(bytes_of_range(&range))?;
-        let mut keys = self
+        let keys = self
             .read_keys(
                 caller,
                 RangeRequest::new(range.clone()).at(since.unwrap_or(Revision::ZERO)),
             )
             .await?;
-        keys.revision = since.unwrap_or(keys.revision);
         memory.grow(keys.bytes)?;
         let watch = ResumableWatch::after(self, caller, range.clone(), keys.revision).await;
         let coordinator = self.clone();

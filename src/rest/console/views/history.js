@@ -1,9 +1,11 @@
-// Shows the history of a lock or election: who held it, and why each hold ended.
+// Shows the history of a lock or election (who held it, and why each hold ended), and a namespace's
+// recent losses.
 import {
   apiPath,
   auth,
   enc,
   guarded,
+  href,
   hrefWith,
   ifMatch,
   need,
@@ -16,6 +18,7 @@ import {
   h,
   link,
   quiet,
+  resourceName,
   sessionName,
   tag,
 } from "../components.js";
@@ -23,9 +26,49 @@ import {
 /** @type {Partial<Record<Api["EndCause"], string>>} */
 const abnormalCauses = {
   expired: "No keepalive was received within the TTL.",
-  abandoned: "The client gave up after its keepalives failed.",
+  abandoned: "The client’s process died, or its keepalives failed.",
   broken: "Forcibly released by another client.",
 };
+
+const RECENT_LOSSES_MAX = 10;
+
+/** @type {Strings} */
+const kindNames = {
+  locks: "lock",
+  "rw-locks": "read-write lock",
+  semaphores: "semaphore",
+  elections: "election",
+};
+
+/** Lists the namespace's most recent lost locks and leaderships, if it has any. */
+export function recentLosses() {
+  /** @type {Source<Api["Losses"]>} */
+  const { value } = polled(apiPath(`losses?limit=${RECENT_LOSSES_MAX}`), {
+    intervalMs: 5000,
+  });
+  return (
+    value?.items.length > 0 &&
+    h(
+      "section",
+      { key: "losses" },
+      h("h2", "Recently lost locks"),
+      holdTable(
+        "Recently lost locks",
+        value.items.map(lossRow),
+        "Lock or election",
+      ),
+      h(
+        "p.quiet",
+        `The record of losses is complete since ${localTime(value.complete_since)}.`,
+        value.next_page_token && [
+          " To see older losses, run ",
+          h("code", `quorate history --ns ${page.ns}`),
+          ".",
+        ],
+      ),
+    )
+  );
+}
 
 /**
  * Links to the history of the name that the user typed in the filter, if it has any. We need this
@@ -56,7 +99,8 @@ export const history = (path) =>
       /** @type {Api["History"]} */
       const value = need(polled(`${path}/history`, { intervalMs: 1500 }));
       return [
-        value.holds.length > 0 && holdTable(value.holds),
+        value.holds.length > 0 &&
+          holdTable("History", value.holds.map(holdRow)),
         coverage(value),
       ];
     }),
@@ -80,23 +124,51 @@ export function breakRequest(claims, { id, token }) {
   ];
 }
 
-/** @param {Api["Hold"][]} holds */
-const holdTable = (holds) =>
+/**
+ * @param {string} label
+ * @param {Child[]} rows
+ * @param {...string} leading The headings of any columns before the hold's own.
+ */
+const holdTable = (label, rows, ...leading) =>
   h(
     "table.holds",
-    { "aria-label": "History" },
-    h("thead", h("tr", h("th", "Holder"), h("th", "Ended"), h("th", "Cause"))),
-    h("tbody", holds.map(holdRow)),
+    { "aria-label": label },
+    h(
+      "thead",
+      h(
+        "tr",
+        [...leading, "Holder", "Ended", "Cause"].map((head) => h("th", head)),
+      ),
+    ),
+    h("tbody", rows),
   );
 
+/** @param {Api["Loss"]} loss */
+function lossRow({ kind, name, resource, hold }) {
+  const hasView = kind === "locks" || kind === "elections";
+  return h(
+    "tr",
+    { key: `${resource} ${hold.id} ${hold.token}` },
+    h(
+      "td",
+      hasView
+        ? link(href(kind, [name]), resourceName(name))
+        : resourceName(name),
+      h("small", kindNames[kind] ?? kind),
+    ),
+    holdCells(hold),
+  );
+}
+
 /** @param {Api["Hold"]} hold */
-function holdRow(hold) {
+const holdRow = (hold) => h("tr", { key: hold.token }, holdCells(hold));
+
+/** @param {Api["Hold"]} hold */
+function holdCells(hold) {
   const { token, since, until, cause, by, reason } = hold;
   const heldMs = Date.parse(until) - Date.parse(since);
   const explanation = abnormalCauses[cause];
-  return h(
-    "tr",
-    { key: token },
+  return [
     h(
       "td",
       sessionName(hold),
@@ -114,8 +186,11 @@ function holdRow(hold) {
       by && h("small", `by ${by}`),
       explanation && h("small", reason ?? explanation),
     ),
-  );
+  ];
 }
+
+/** @param {string} timestamp */
+const localTime = (timestamp) => new Date(timestamp).toLocaleString();
 
 /**
  * Explains how far back this member's history goes.
@@ -124,13 +199,11 @@ function holdRow(hold) {
  */
 function coverage({ holds, complete_since: times }) {
   const completeSince = Object.values(times).sort().at(-1);
-  /** @param {string} timestamp */
-  const time = (timestamp) => new Date(timestamp).toLocaleString();
   return h(
     "p.quiet",
     holds.length === 0 && "No holders on record. ",
-    `This member has a complete history going back to ${time(completeSince)}.`,
+    `This member has a complete history going back to ${localTime(completeSince)}.`,
     times.abnormal < completeSince &&
-      ` Records of expired, abandoned, and broken claims go back to ${time(times.abnormal)}.`,
+      ` Records of expired, abandoned, and broken claims go back to ${localTime(times.abnormal)}.`,
   );
 }

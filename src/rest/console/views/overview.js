@@ -41,6 +41,7 @@ import {
   tag,
 } from "../components.js";
 import { polledConfigs } from "./config-data.js";
+import { recentLosses } from "./history.js";
 import { noLocks } from "./locks.js";
 
 export const title = "Overview";
@@ -224,6 +225,7 @@ export function show() {
       ),
       traffic && charts(traffic),
     ),
+    recentLosses(),
     h("h2", "Members"),
     table({
       id: "Members",

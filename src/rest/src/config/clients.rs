@@ -1,15 +1,19 @@
 //! Tracks which release each client of a configuration has applied, and which clients are behind.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
+use bytes::Bytes;
 use configuration::report::{Report, Status};
+use configuration::selection::Pointers;
 use configuration::set::ConfigSet;
 use coordination::config::{clients, secrets};
 use coordination::{bytes_of, config};
-use model::{ClusterVersion, RangeRequest, Revision};
+use model::{ClusterVersion, Identity, KeyValue, Revision};
+use node::{Entry, Folder, FolderRequest, Totals};
 use recipes::config::{AckOutcome, part};
 use recipes::names::{SessionId, escape_in_path};
 use rest_model::{ClientDocument, Listing, Timestamp};
@@ -19,6 +23,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::config::item::permit_secrets;
 use crate::config::set::{ClientPath, SetParams, SetPath, set_url};
+use crate::kv::list::bytes_of_entries;
 use crate::problem::{Kind, Problem};
 use crate::request::body::Json;
 use crate::request::caller::Caller;
@@ -30,6 +35,12 @@ use crate::state::Rest;
 
 /// The maximum length of a client's error message, in bytes.
 const ERROR_BYTES_MAX: usize = 4096;
+
+/// The maximum number of reports that we read and parse in one step.
+const REPORTS_AT_ONCE: usize = 2000;
+
+/// The approximate memory used by the counts for one release, in bytes.
+const RELEASE_COUNTS_BYTES: usize = 256;
 
 /// A client's report on whether it applied a release.
 #[derive(Debug, Default, Deserialize, ToSchema)]
@@ -298,68 +309,172 @@ pub(crate) async fn list(
 ) -> Result<Response, Problem> {
     let folder = set.key(part::CLIENTS);
     let page = Page::new(page, &folder)?;
-    let read = RangeRequest::new(set.folder(part::CLIENTS)).at(page.revision());
-    let read = rest
-        .call()
-        .read_range(read)
-        .await
-        .map_err(|error| page.problem(error))?;
-    let revision = page
+    let limit = usize::try_from(page.limit).unwrap_or(usize::MAX);
+    let start = page
         .from
         .as_ref()
-        .map_or(read.revision, |cursor| cursor.revision);
+        .map(|cursor| Bytes::from([&folder[..], &cursor.after, b"\0"].concat()));
+    let mut reports = Reports {
+        rest: &rest,
+        caller: &caller,
+        set: &set,
+        page: &page,
+        next: Some(start.unwrap_or_default()),
+        revision: page.revision(),
+        has_read: false,
+        limit: limit + 1,
+    };
+    let mut kvs = reports.next().await?;
+    let revision = reports.revision;
     let (_, pointers) = config::pointers(&rest.coordinator, &caller, &set, revision).await?;
-    let now = read.revision;
-    let bytes = bytes_of(&read.kvs) + pointers.memory();
-    let response = || {
-        let mut counts = BTreeMap::<u64, BTreeMap<Status, usize>>::new();
-        let mut behind = 0;
-        let mut matching = Vec::new();
-        let limit = usize::try_from(page.limit).unwrap_or(usize::MAX);
-        let mut size = PageSize::default();
-        let mut is_last = true;
-        for (name, report, kv) in clients::reports(&set, read.kvs)? {
-            let of_release = counts.entry(report.version).or_default();
-            *of_release.entry(report.status).or_default() += 1;
-            let session = SessionId::from_lease(kv.lease);
-            let expected = pointers.missing_release(&name, &report);
-            let mut client = describe(&set, name, report, session, kv.mod_revision);
-            client.expected = expected;
-            behind += usize::from(client.expected.is_some());
-            let is_new = page
-                .from
-                .as_ref()
-                .is_none_or(|cursor| client.name.as_bytes() > &*cursor.after);
-            if is_new && filter.matches(&client) {
-                is_last = matching.len() < limit && !size.is_full();
-                if is_last {
-                    matching.push(size.count(client));
+    let totals = reports.totals(&pointers).await?;
+    let mut items = Vec::new();
+    let mut size = PageSize::default();
+    let mut has_more = false;
+    let mut bytes = 0;
+    while !kvs.is_empty() {
+        let weight = bytes_of(&kvs) + pointers.memory();
+        let add_matching = || {
+            for (name, report, kv) in clients::reports(&set, kvs)? {
+                let session = SessionId::from_lease(kv.lease);
+                let expected = pointers.missing_release(&name, &report);
+                let mut client = describe(&set, name, report, session, kv.mod_revision);
+                client.expected = expected;
+                if !filter.matches(&client) {
+                    continue;
                 }
+                if items.len() == limit || size.is_full() {
+                    return Ok(true);
+                }
+                bytes += bytes_of([&kv]);
+                items.push(size.count(client));
             }
+            Ok::<_, Problem>(false)
+        };
+        has_more = rest
+            .coordinator
+            .render(&caller, weight, add_matching)
+            .await?;
+        if has_more {
+            break;
         }
-        let last = matching
-            .last()
-            .filter(|_| !is_last)
-            .map(|client| client.name.clone().into());
-        let next_page_token = last.map(|after| {
-            PageToken {
-                revision,
-                prefix: folder,
-                after,
-            }
-            .encode()
-        });
-        let page = Listing {
-            items: matching,
+        kvs = reports.next().await?;
+    }
+    let next_page_token = items.last().filter(|_| has_more).map(|client| {
+        PageToken {
+            revision,
+            prefix: folder,
+            after: client.name.clone().into(),
+        }
+        .encode()
+    });
+    let now = match page.from {
+        Some(_) => rest.handle().revision(),
+        None => revision,
+    };
+    let list = ClientList {
+        counts: totals.counts.clone(),
+        behind: totals.behind,
+        page: Listing {
+            items,
             next_page_token,
             revision: revision.get(),
-        };
-        let list = ClientList {
-            counts,
-            behind,
-            page,
-        };
-        Ok(reply(StatusCode::OK, now, [], &list))
+        },
     };
-    rest.coordinator.render(&caller, bytes, response).await
+    let response = move || reply(StatusCode::OK, now, [], &list);
+    Ok(rest.coordinator.render(&caller, bytes, response).await)
+}
+
+/// The counts that appear on every page of a [`ClientList`].
+#[derive(Default)]
+struct ClientTotals {
+    counts: BTreeMap<u64, BTreeMap<Status, usize>>,
+    behind: usize,
+}
+
+/// Reads a configuration's reports in parts, in name order and at one revision.
+struct Reports<'a> {
+    rest: &'a Rest,
+    caller: &'a Identity,
+    set: &'a ConfigSet,
+    page: &'a Page,
+    /// Where the next part starts, or `None` after the last one.
+    next: Option<Bytes>,
+    /// The revision to read at, or zero until the first read.
+    revision: Revision,
+    /// Whether a read has already confirmed that this member is up to date.
+    has_read: bool,
+    /// The size of the next part. It grows because a filter may skip most of the reports.
+    limit: usize,
+}
+
+impl Reports<'_> {
+    /// Returns the next part, which is empty if there are no more reports.
+    async fn next(&mut self) -> Result<Vec<KeyValue>, Problem> {
+        let Some(from) = self.next.take() else {
+            return Ok(Vec::new());
+        };
+        let request = FolderRequest {
+            prefix: self.set.key(part::CLIENTS),
+            from,
+            revision: self.revision,
+            limit: self.limit,
+            serializable: self.has_read,
+            ..FolderRequest::default()
+        };
+        let read = || self.rest.handle().folder(self.caller, request.clone());
+        let bytes = |part: &Folder| bytes_of_entries(&part.entries);
+        let part = self.rest.call().read_with_memory(read, bytes).await;
+        let part = part.map_err(|error| self.page.problem(error))?;
+        (self.next, self.revision, self.has_read) = (part.next, part.at, true);
+        self.limit = REPORTS_AT_ONCE.min(2 * self.limit);
+        Ok(part
+            .entries
+            .into_iter()
+            .filter_map(Entry::into_key)
+            .collect())
+    }
+
+    /// Returns the totals for all the reports. Call this after reading the first part.
+    async fn totals(&self, pointers: &Pointers) -> Result<Arc<ClientTotals>, Problem> {
+        let all = Self {
+            next: Some(Bytes::new()),
+            limit: REPORTS_AT_ONCE,
+            ..*self
+        };
+        let range = self.set.folder(part::CLIENTS);
+        let compute = all.count(pointers);
+        let problem = |error| self.page.problem(error);
+        let handle = self.rest.handle();
+        let totals = handle.page_totals(self.caller, &range, self.revision, compute, problem);
+        totals.await
+    }
+
+    async fn count(mut self, pointers: &Pointers) -> Result<Totals<ClientTotals>, Problem> {
+        let mut totals = ClientTotals::default();
+        let mut keys = 0;
+        while self.next.is_some() {
+            let kvs = self.next().await?;
+            keys += kvs.len();
+            let weight = bytes_of(&kvs) + pointers.memory();
+            let add = || {
+                for (name, report, _) in clients::reports(self.set, kvs)? {
+                    let of_release = totals.counts.entry(report.version).or_default();
+                    *of_release.entry(report.status).or_default() += 1;
+                    totals.behind +=
+                        usize::from(pointers.missing_release(&name, &report).is_some());
+                }
+                Ok::<_, Problem>(())
+            };
+            self.rest
+                .coordinator
+                .render(self.caller, weight, add)
+                .await?;
+        }
+        Ok(Totals {
+            keys,
+            bytes: totals.counts.len() * RELEASE_COUNTS_BYTES,
+            value: totals,
+        })
+    }
 }

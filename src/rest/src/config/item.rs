@@ -131,7 +131,7 @@ pub(crate) async fn permit_secrets(
 
 /// Describes an item and its metadata, leaving out the value if it's a secret.
 pub(crate) fn document(item: &Item) -> ItemDocument {
-    let content_type = item.content_type.clone();
+    let content_type = item.content_type.as_deref().map(str::to_owned);
     if is_sealed(&item.value) {
         return ItemDocument {
             value: None,

@@ -3,7 +3,8 @@
 
 use coordination::config::{Changes, FeedEnd};
 
-use crate::events::framing::{Awaited, Frame, Heartbeat};
+use crate::events::framing::Frame;
+use crate::events::heartbeat::{Awaited, Heartbeat};
 use crate::problem::Problem;
 
 pub(crate) enum NextStep {

@@ -33,9 +33,8 @@ use crate::config::item::{SecretsParams, View, ViewParams, permit_secrets};
 use crate::config::selection::SelectionParams;
 use crate::config::set::{SetParams, SetPath};
 use crate::config::stream::{NextStep, next_step};
-use crate::events::framing::{
-    Awaited, Frame, Framing, Heartbeat, Source, escape_line_breaks, respond,
-};
+use crate::events::framing::{Frame, Framing, Source, escape_line_breaks, respond};
+use crate::events::heartbeat::{Awaited, Heartbeat};
 use crate::problem::{Kind, Problem};
 use crate::request::caller::Caller;
 use crate::request::query::Query;
@@ -64,8 +63,7 @@ pub(crate) struct ConfigAbsent {
 /// replaces the last, and a client that falls behind receives only the newest. If you receive a
 /// release during a rollout, you'll receive it again without `in_rollout` when it goes live.
 ///
-/// If there's no release, the stream sends an `absent` event and stays open. Heartbeats arrive at
-/// least every 4 seconds.
+/// If there's no release, the stream sends an `absent` event and stays open.
 ///
 /// A member that has lost quorum sends the last release it knows about in a `stale` event, followed
 /// by `goaway`. Use that release only if you don't already have a copy with a higher `revision`.
@@ -87,6 +85,7 @@ pub(crate) async fn watch(
     caller: Caller,
     SetPath(set): SetPath,
     Query((selection, view, secrets)): Query<(SelectionParams, ViewParams, SecretsParams)>,
+    heartbeat: Heartbeat,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let selection = selection.into_selection(set)?;
@@ -106,7 +105,11 @@ pub(crate) async fn watch(
         reveals,
     };
     let stream = rest
-        .unless_stopping(Box::pin(ConfigStream::open(rest.clone(), options)))
+        .unless_stopping(Box::pin(ConfigStream::open(
+            rest.clone(),
+            options,
+            heartbeat,
+        )))
         .await??;
     Ok(marked(freshness, respond(framing, stream)))
 }
@@ -163,14 +166,17 @@ impl WatchOptions {
 
 impl ConfigStream {
     /// Opens the stream. Any rejection happens here, while we can still set the HTTP status.
-    async fn open(rest: Rest, options: WatchOptions) -> Result<Self, Problem> {
+    async fn open(
+        rest: Rest,
+        options: WatchOptions,
+        heartbeat: Heartbeat,
+    ) -> Result<Self, Problem> {
         let WatchOptions {
             caller, selection, ..
         } = &options;
         let subscriber =
             Subscriber::start(&rest.coordinator, caller, selection, &options.variant()).await?;
         let watched = watched_range(&selection.set.prefix());
-        let heartbeat = rest.heartbeat(caller.expires_at());
         let heartbeat = heartbeat.while_readable(rest.handle(), caller, watched);
         let mut stream = Self {
             rest,

@@ -3,6 +3,7 @@
 
 pub(crate) mod cursor;
 pub(crate) mod framing;
+pub(crate) mod heartbeat;
 pub(crate) mod resource_stream;
 pub(crate) mod resume;
 pub(crate) mod subscriber_stream;

@@ -17,6 +17,7 @@ use node::{Error, MemoryReservation};
 use tokio::task::yield_now;
 
 use crate::events::framing::Frame;
+use crate::events::heartbeat::Heartbeat;
 use crate::events::resume::{CursorReset, Progress, StreamStart};
 use crate::events::subscriber_stream::{Encoder, SubscriberStream};
 use crate::problem::Problem;
@@ -55,11 +56,12 @@ impl<T: ResourceEvents> ResourceEncoder<T> {
         caller: Caller,
         range: KeyRange,
         since: StreamStart,
+        heartbeat: Heartbeat,
         mut events: T,
     ) -> Result<SubscriberStream<Self>, Problem> {
         let prefix = range.start().clone();
-        // The watcher rejects future revisions itself, so we accept any revision here.
-        let since = since.check(rest, Revision::new(i64::MAX));
+        let since = since.check_current(rest).await;
+        let since = since.map_err(Problem::from_read_error)?;
         let seen = since.as_ref().ok().map(|cursor| cursor.revision);
         let (watcher, has_resumed) = rest
             .coordinator
@@ -78,7 +80,6 @@ impl<T: ResourceEvents> ResourceEncoder<T> {
             let frames = events.snapshot(rest, watcher.keys()).await;
             ready.extend(resumable(rest, frames, watcher.keys().revision()));
         }
-        let heartbeat = rest.heartbeat(caller.expires_at());
         let heartbeat = heartbeat.while_readable(rest.handle(), &caller, range);
         let memory = rest
             .coordinator

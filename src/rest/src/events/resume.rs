@@ -108,6 +108,19 @@ impl StreamStart {
         self.check_in(rest.epoch(), now, was_skipped)
     }
 
+    /// Works like [`Self::check`] for a stream that hasn't caught up with the leader yet. It only has
+    /// to if the cursor is ahead of this member.
+    pub(crate) async fn check_current(
+        self,
+        rest: &Rest,
+    ) -> Result<Result<Cursor, Option<CursorReset>>, node::Error> {
+        let handle = rest.handle();
+        if matches!(&self, Self::Cursor(cursor) if cursor.revision > handle.revision()) {
+            handle.confirm_reads().await?;
+        }
+        Ok(self.check(rest, handle.revision()))
+    }
+
     fn check_in(
         self,
         epoch: Epoch,

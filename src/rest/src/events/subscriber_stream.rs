@@ -5,7 +5,8 @@
 
 use node::{Error, Unavailable};
 
-use crate::events::framing::{Awaited, Frame, Heartbeat, Source};
+use crate::events::framing::{Frame, Source};
+use crate::events::heartbeat::{Awaited, Heartbeat};
 use crate::problem::Problem;
 use crate::state::Rest;
 

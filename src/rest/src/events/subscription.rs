@@ -8,6 +8,7 @@ use bytes::Bytes;
 use model::KeyRange;
 
 use crate::events::framing::{Framing, respond};
+use crate::events::heartbeat::Heartbeat;
 use crate::events::resource_stream::{ResourceEncoder, ResourceEvents};
 use crate::events::resume::StreamStart;
 use crate::problem::Problem;
@@ -19,9 +20,10 @@ use crate::state::Rest;
 /// query parameter is the cursor.
 pub(crate) struct Subscription {
     pub(crate) caller: Caller,
-    rest: Rest,
-    since: StreamStart,
-    framing: Framing,
+    pub(crate) rest: Rest,
+    pub(crate) since: StreamStart,
+    pub(crate) framing: Framing,
+    pub(crate) heartbeat: Heartbeat,
 }
 
 impl FromRequestParts<Rest> for Subscription {
@@ -37,6 +39,7 @@ impl FromRequestParts<Rest> for Subscription {
             rest: rest.clone(),
             since,
             framing,
+            heartbeat: Heartbeat::from_request_parts(parts, rest).await?,
         })
     }
 }
@@ -53,9 +56,10 @@ impl Subscription {
             rest,
             since,
             framing,
+            heartbeat,
         } = self;
         let range = KeyRange::prefix(prefix);
-        let stream = ResourceEncoder::open(&rest, caller, range, since, events);
+        let stream = ResourceEncoder::open(&rest, caller, range, since, heartbeat, events);
         Ok(respond(framing, rest.unless_stopping(stream).await??))
     }
 }

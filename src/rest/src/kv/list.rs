@@ -274,7 +274,7 @@ async fn list_folder(
     Ok(rest.coordinator.render(caller, bytes, response).await)
 }
 
-fn bytes_of_entries(entries: &[Entry]) -> usize {
+pub(crate) fn bytes_of_entries(entries: &[Entry]) -> usize {
     let bytes = |entry: &Entry| match entry {
         Entry::Key(kv) => bytes_of([kv]),
         Entry::Folder { prefix, .. } => prefix.len(),

@@ -11,6 +11,7 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use crate::events::framing::{Framing, respond};
+use crate::events::heartbeat::Heartbeat;
 use crate::events::resume::{CursorParams, StreamStart};
 use crate::kv::watch_stream::KeyEncoder;
 use crate::problem::Problem;
@@ -62,12 +63,13 @@ pub(crate) async fn watch(
     State(rest): State<Rest>,
     caller: Caller,
     Query((keys, cursor, values)): Query<(WatchParams, CursorParams, EncodingParams)>,
+    heartbeat: Heartbeat,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let range = range(keys)?;
     let since = StreamStart::from_request(&headers, cursor);
     let framing = Framing::accepted(&headers).unwrap_or(Framing::EventStream);
-    let stream = KeyEncoder::open(&rest, caller, range, values.encoding, since);
+    let stream = KeyEncoder::open(&rest, caller, range, values.encoding, since, heartbeat);
     Ok(respond(framing, rest.unless_stopping(stream).await??))
 }
 

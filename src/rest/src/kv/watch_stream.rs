@@ -12,6 +12,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::events::framing::Frame;
+use crate::events::heartbeat::Heartbeat;
 use crate::events::resume::{CursorReset, Progress, ResetReason, StreamStart};
 use crate::events::subscriber_stream::{Encoder, SubscriberStream};
 use crate::kv::changes::PendingChanges;
@@ -64,6 +65,7 @@ impl KeyEncoder {
         range: KeyRange,
         wanted: RequestedEncoding,
         since: StreamStart,
+        heartbeat: Heartbeat,
     ) -> Result<SubscriberStream<Self>, Problem> {
         let handle = rest.handle();
         handle
@@ -74,7 +76,6 @@ impl KeyEncoder {
             .auth()
             .permit_read(&caller, &range)
             .map_err(Problem::from_read_error)?;
-        let heartbeat = rest.heartbeat(caller.expires_at());
         let heartbeat = heartbeat.while_readable(handle, &caller, range.clone());
         let since = since.check(rest, handle.revision());
         let seen = since.as_ref().ok().map(|cursor| cursor.revision);

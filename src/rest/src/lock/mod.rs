@@ -14,7 +14,7 @@ pub(crate) mod shared;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use coordination::ReadAt;
 use model::{Identity, KeyRange, KeyValue, RangeRequest, Revision, SortOrder, SortTarget};
 use recipes::Resource;
@@ -26,7 +26,7 @@ use crate::lists::{Item, list_of};
 use crate::lock::holder::{Waiter, read_holder};
 use crate::problem::Problem;
 use crate::request::caller::Caller;
-use crate::request::page::{Page, PageParams, PageSize, PageToken};
+use crate::request::page::{Page, PageParams, PageSize, PageToken, invalid_token};
 use crate::request::query::Query;
 use crate::request::reply::reply;
 use crate::session::lifetime::expires_in;
@@ -79,7 +79,7 @@ pub(crate) async fn show(
         has_more,
         claims,
         revision,
-    } = WaitQueuePage::read(&rest, &caller, &prefix, &page)
+    } = WaitQueuePage::read(&rest, &caller, &prefix, &page, first_revision(&page)?)
         .await
         .map_err(|error| page.problem(error))?;
     let lifetime = match &holder {
@@ -184,6 +184,7 @@ impl WaitQueuePage {
         caller: &Identity,
         prefix: &Bytes,
         page: &Page,
+        min_create_revision: Revision,
     ) -> Result<Self, node::Error> {
         let Some(cursor) = &page.from else {
             let first = by_creation(prefix).with_limit(page.limit + 1);
@@ -204,7 +205,6 @@ impl WaitQueuePage {
             .handle()
             .range(caller, at.clone().with_limit(1))
             .await?;
-        let min_create_revision = last_seen(cursor).next();
         let rest_of_queue = RangeRequest {
             min_create_revision,
             ..at
@@ -237,10 +237,7 @@ impl Claims {
         page: PageParams,
     ) -> Result<Self, Problem> {
         let page = Page::new(page, prefix)?;
-        let min_create_revision = page
-            .from
-            .as_ref()
-            .map_or(Revision::ZERO, |from| last_seen(from).next());
+        let min_create_revision = first_revision(&page)?;
         let range = RangeRequest {
             min_create_revision,
             ..by_creation(prefix).at(page.revision())
@@ -277,39 +274,22 @@ fn page_after(revision: Revision, prefix: &Bytes, last: Revision) -> PageToken {
     }
 }
 
-/// Returns the create revision of the last claim on the previous page. A forged token just leads to
-/// the first page or past the end of the queue.
-fn last_seen(cursor: &PageToken) -> Revision {
-    let last = cursor.after.clone().try_get_i64().unwrap_or(0);
-    Revision::new(last.clamp(0, i64::MAX - 1))
+/// Returns the lowest create revision that belongs on a page of claims.
+fn first_revision(page: &Page) -> Result<Revision, Problem> {
+    let Some(from) = &page.from else {
+        return Ok(Revision::ZERO);
+    };
+    let last = from.after[..].try_into().ok().map(i64::from_be_bytes);
+    let last = last.filter(|last| (1..=from.revision.get().min(i64::MAX - 1)).contains(last));
+    Ok(Revision::new(last.ok_or_else(invalid_token)?).next())
 }
 
-/// Builds a request for a queue's claims in arrival order.
+/// Builds a request for a queue's claims in arrival order. The store caches that order for the later
+/// pages at the same revision.
 pub(crate) fn by_creation(prefix: &Bytes) -> RangeRequest {
     RangeRequest {
         order: SortOrder::Ascend,
         target: SortTarget::Create,
         ..RangeRequest::new(KeyRange::prefix(prefix.clone()))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn page_token_yields_last_seen_claim_revision() {
-        let cursor = |after: &'static [u8]| PageToken {
-            revision: Revision::new(9),
-            prefix: Bytes::new(),
-            after: Bytes::from_static(after),
-        };
-        assert_eq!(
-            last_seen(&cursor(&[0, 0, 0, 0, 0, 0, 0, 7])),
-            Revision::new(7)
-        );
-        assert_eq!(last_seen(&cursor(b"x")), Revision::ZERO);
-        assert_eq!(last_seen(&cursor(&[0xff; 8])), Revision::ZERO);
-        let _ = last_seen(&cursor(&[0x7f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff])).next();
     }
 }

@@ -29,7 +29,8 @@ use utoipa::openapi::{
 use crate::config::flags::events::RefetchEvent;
 use crate::config::watch::ConfigAbsent;
 use crate::election::events::{Candidates, NoLeader};
-use crate::events::framing::{AuthExpired, Goaway, StreamIdle};
+use crate::events::framing::{Goaway, StreamIdle};
+use crate::events::heartbeat::AuthExpired;
 use crate::events::resume::{CursorReset, Progress};
 use crate::kv::changes::{Changes, KeyChange};
 use crate::kv::watch_stream::{Reset, Snapshot};

@@ -13,6 +13,7 @@ use utoipa::openapi::{
 };
 
 use crate::events::framing::EVENT_STREAM;
+use crate::events::heartbeat::HEARTBEAT;
 use crate::openapi::json::reference;
 
 /// An event's name and the type of its data.
@@ -54,6 +55,8 @@ const EVENTS: [(&str, &[Event]); 7] = [
         "followGroup",
         &[
             ("members", "GroupState"),
+            ("joined", "GroupMember"),
+            ("left", "GroupMember"),
             ("progress", "StreamProgress"),
             ("reset", "CursorReset"),
         ],
@@ -112,7 +115,7 @@ pub(super) fn watch_part() -> RefOr<Schema> {
         .into()
 }
 
-/// Adds the response to a streaming operation, along with the header for resuming from a cursor.
+/// Adds the response to a streaming operation, along with the headers that streams accept.
 pub(super) fn finish(operation: &mut Operation) {
     let id = operation.operation_id.as_deref().unwrap_or_default();
     let Some((_, own)) = EVENTS.iter().find(|(known, _)| *known == id) else {
@@ -120,7 +123,6 @@ pub(super) fn finish(operation: &mut Operation) {
     };
     let events = [*own, &COMMON].concat();
     *operation.description.get_or_insert_default() += &table(&events);
-    let text = || ObjectBuilder::new().schema_type(Type::String);
     let mut response = ResponseBuilder::new()
         .description(DESCRIPTION)
         .content(EVENT_STREAM, Content::new(Some(text())))
@@ -134,20 +136,28 @@ pub(super) fn finish(operation: &mut Operation) {
     let responses = &mut operation.responses.responses;
     responses.insert("200".to_owned(), RefOr::T(response));
     if has_parameter(operation, "cursor") && !has_parameter(operation, LAST_EVENT_ID) {
-        let header = ParameterBuilder::new()
-            .name(LAST_EVENT_ID)
-            .parameter_in(ParameterIn::Header)
-            .required(Required::False)
-            .description(Some(
-                "The ID of the last event you received. Works like `cursor`, and \
-                 takes precedence if you send both.",
-            ))
-            .schema(Some(text()));
-        operation
-            .parameters
-            .get_or_insert_default()
-            .push(RefOr::T(header.build()));
+        let description = "The ID of the last event you received. Works like `cursor`, and \
+             takes precedence if you send both.";
+        add_header(operation, LAST_EVENT_ID, description);
     }
+    let description = "The longest silence you can tolerate, from `4s` (the default) to `30s`. \
+         Slower heartbeats make an idle stream cheaper for the cluster.";
+    add_header(operation, HEARTBEAT, description);
+}
+
+fn text() -> ObjectBuilder {
+    ObjectBuilder::new().schema_type(Type::String)
+}
+
+fn add_header(operation: &mut Operation, name: &str, description: &str) {
+    let header = ParameterBuilder::new()
+        .name(name)
+        .parameter_in(ParameterIn::Header)
+        .required(Required::False)
+        .description(Some(description))
+        .schema(Some(text()));
+    let parameters = operation.parameters.get_or_insert_default();
+    parameters.push(RefOr::T(header.build()));
 }
 
 /// Formats `events` as a Markdown table in its own paragraph.

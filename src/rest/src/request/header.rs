@@ -3,8 +3,10 @@
 use std::fmt::Display;
 use std::io::Write;
 
-use axum::http::HeaderValue;
+use axum::http::{HeaderMap, HeaderValue};
 use percent_encoding::percent_decode_str;
+
+use crate::problem::Problem;
 
 /// Formats an ID or tag of at most 32 visible ASCII characters as a header value. This allocates
 /// once, whereas `to_string` can take up to four allocations.
@@ -40,4 +42,14 @@ pub(crate) fn structured_string(text: &str) -> Option<(String, &str)> {
         }
     }
     None
+}
+
+/// Returns whether the request has the header `name`, whose only valid value is `on`.
+pub(crate) fn is_switched_on(headers: &HeaderMap, name: &str, on: &str) -> Result<bool, Problem> {
+    match headers.get_all(name).iter().find(|value| *value != on) {
+        Some(other) => Err(Problem::invalid(format!(
+            "{name} must be {on}, not {other:?}"
+        ))),
+        None => Ok(headers.contains_key(name)),
+    }
 }

@@ -92,10 +92,9 @@ impl Page {
             return Ok(Self { limit, from: None });
         };
         let cursor = PageToken::parse(&token).filter(|cursor| cursor.prefix == *prefix);
-        let refusal = || Problem::invalid("`page_token` is not valid for this list");
         Ok(Self {
             limit,
-            from: Some(cursor.ok_or_else(refusal)?),
+            from: Some(cursor.ok_or_else(invalid_token)?),
         })
     }
 
@@ -119,6 +118,10 @@ impl Page {
         }
         problem
     }
+}
+
+pub(crate) fn invalid_token() -> Problem {
+    Problem::invalid("`page_token` is not valid for this list")
 }
 
 impl PageToken {

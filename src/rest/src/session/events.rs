@@ -6,14 +6,17 @@ use axum::response::Response;
 use coordination::session::{ClaimState, Event, Events, Loss};
 use model::{KeyRange, PermissionKind};
 use serde::Serialize;
+use server::Call;
 use utoipa::ToSchema;
 
-use crate::events::framing::{Awaited, Frame, Framing, Heartbeat, Source, respond};
+use crate::events::framing::{Frame, Framing, Source, respond};
+use crate::events::heartbeat::{Awaited, Heartbeat};
 use crate::problem::Problem;
 use crate::request::path::SessionPath;
 use crate::request::plain::Plain;
 use crate::session::claims::{ListedClaim, SessionClaim};
-use crate::session::{SessionState, describe_session, not_found};
+use crate::session::on_close::OnClose;
+use crate::session::{SessionState, describe_session, is_owner, not_found};
 use crate::state::Rest;
 
 /// Sent when the session loses a claim or candidacy.
@@ -74,7 +77,7 @@ pub(crate) struct SessionEnded {
 ///
 /// **Watching a session doesn't renew it**, and nothing you receive on the stream extends
 /// `client_deadline_ms`, so keep sending keepalives. Closing the stream has no effect on the
-/// session.
+/// session unless you send `Quorate-On-Close`.
 ///
 /// The server sends a heartbeat every 4 seconds, or every third of the TTL if that's shorter. A
 /// stream tracks up to 6,000 claims. With authentication enabled, only root can have more than
@@ -84,7 +87,7 @@ pub(crate) struct SessionEnded {
     path = "/sessions/{id}/events",
     operation_id = "followSession",
     tag = "sessions",
-    params(("id" = String, Path, description = "The session ID.")),
+    params(("id" = String, Path, description = "The session ID."), OnClose),
     responses(
         (status = 404, description = "`session-not-found`"),
     )
@@ -98,6 +101,8 @@ pub(crate) async fn subscribe(
             session: id,
         },
     ): Plain<SessionPath>,
+    on_close: OnClose,
+    heartbeat: Heartbeat,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let framing = Framing::accepted(&headers).unwrap_or(Framing::EventStream);
@@ -106,7 +111,11 @@ pub(crate) async fn subscribe(
         .await
         .map_err(Problem::from_read_error)?
         .ok_or_else(|| not_found(id))?;
-    let heartbeat = rest.heartbeat(caller.expires_at());
+    if on_close.withdraws_queued && !is_owner(&caller, &snapshot.lease.owner) {
+        return Err(Problem::denied_because(
+            "only the session's owner can send Quorate-On-Close",
+        ));
+    }
     let heartbeat = if caller.owns(&snapshot.lease.owner) {
         heartbeat.while_permitted(rest.handle(), &caller, own, |permissions, record| {
             permissions.may_participate(record.start())
@@ -136,6 +145,7 @@ pub(crate) async fn subscribe(
         first: Some(Frame::event("session", &state)),
         events,
         heartbeat,
+        withdraws_for: on_close.withdraws_queued.then(|| rest.call().clone()),
     };
     stream.set_interval();
     Ok(respond(framing, stream))
@@ -145,6 +155,20 @@ struct SessionStream {
     first: Option<Frame>,
     events: Events,
     heartbeat: Heartbeat,
+    /// The stream's request, if it asked us to withdraw the queued claims after a disconnect.
+    withdraws_for: Option<Call>,
+}
+
+impl Drop for SessionStream {
+    fn drop(&mut self) {
+        // A client that leaves before the first event has only given up on a slow member.
+        if let Some(call) = &self.withdraws_for
+            && self.first.is_none()
+            && !call.is_evicted()
+        {
+            self.events.withdraw_queued();
+        }
+    }
 }
 
 impl Source for SessionStream {

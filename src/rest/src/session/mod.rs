@@ -12,6 +12,7 @@ pub(crate) mod events;
 pub(crate) mod lifetime;
 pub(crate) mod list;
 pub(crate) mod new_session;
+pub(crate) mod on_close;
 pub(crate) mod participation;
 pub(crate) mod routes;
 pub(crate) mod settings;
@@ -113,8 +114,30 @@ pub(crate) fn describe_session(
         lifetime: ttl_s.map(Lifetime::new).unwrap_or_default(),
         lease_id: id.lease().to_string(),
         expires_in: None,
+        scope: None,
         revision: revision.get(),
     }
+}
+
+fn describe_opened(
+    rest: &Rest,
+    namespace: &Namespace,
+    record: SessionRecord,
+    opened: &session::Session,
+) -> Session {
+    let id = SessionId::from_lease(opened.lease);
+    let cluster = rest.handle().header().cluster_id.get();
+    let ttl = Some(opened.ttl);
+    Session {
+        scope: Some(format!("{cluster:x}/{}", namespace.as_str())),
+        ..describe_session(rest, namespace, id, record, ttl, opened.revision)
+    }
+}
+
+/// Returns whether `caller` may act as the owner of a session that `owner` opened. Either of them
+/// may be anonymous if authentication is or was disabled.
+fn is_owner(caller: &Caller, owner: &str) -> bool {
+    caller.user.is_empty() || owner.is_empty() || caller.owns(owner)
 }
 
 /// Open a session. Creates a session with a server-generated ID. You can use one session for many
@@ -154,14 +177,7 @@ pub(crate) async fn create(
         return Err(conflict(id));
     }
     let location = format!("{}/sessions/{id}", namespace_url(&namespace));
-    let session = describe_session(
-        &rest,
-        &namespace,
-        id,
-        record,
-        Some(opened.ttl),
-        opened.revision,
-    );
+    let session = describe_opened(&rest, &namespace, record, &opened);
     Ok(reply(
         StatusCode::CREATED,
         opened.revision,
@@ -230,27 +246,18 @@ pub(crate) async fn open(
                 .await
                 .map_err(Problem::from_read_error)?;
             let granted = ttl.max(rest.handle().config().lease_ttl_min());
-            let is_owner =
-                |owner: &str| caller.user.is_empty() || owner.is_empty() || caller.owns(owner);
             let is_own = rest
                 .handle()
                 .leases()
                 .info(id.lease())
-                .is_some_and(|info| is_owner(&info.owner))
+                .is_some_and(|info| is_owner(&caller, &info.owner))
                 && !rest.handle().leases().is_superseded(id.lease());
             if !is_own || opened.ttl != granted || known.as_ref() != Some(&record) {
                 continue;
             }
             StatusCode::OK
         };
-        let session = describe_session(
-            &rest,
-            &namespace,
-            id,
-            record,
-            Some(opened.ttl),
-            opened.revision,
-        );
+        let session = describe_opened(&rest, &namespace, record, &opened);
         return Ok(reply(status, opened.revision, [], &session));
     }
     Err(conflict(id))
@@ -434,8 +441,8 @@ fn ttl_problem(error: Error, caller: &Caller, owner: &str) -> Problem {
 #[into_params(parameter_in = Query)]
 pub(crate) struct CloseParams {
     /// Set to `true` if you're giving up on the session because no keepalive succeeded before the
-    /// client deadline. Lock and election histories then record the cause as `abandoned` instead of
-    /// `closed`.
+    /// client deadline, or if you're closing it because its process has died. Its locks and
+    /// leaderships are then recorded as lost, with the cause `abandoned` instead of `closed`.
     lost: Option<bool>,
     /// Let the session expire after this long instead of closing it immediately, from `1ms` to
     /// `8760h`. Rounded up to whole seconds, with a minimum of 1.5 times the cluster's election

@@ -1,11 +1,16 @@
 //! Tests that a member shares work between config clients, while still giving each client its own
 //! response.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use admission::{Purpose, Tenant};
+use configuration::set::ConfigSet;
+use coordination::config::release;
 use http::Method;
 use model::{Access, AuthCommand, Identity, KeyRange, Permission, ROOT};
+use recipes::names::Namespace;
+use rest_model::ConfigDocument;
 use serde_json::{Value, json};
 
 use crate::support::{Client, EPOCH, Events, RestMember, secured};
@@ -37,6 +42,68 @@ async fn evaluate(client: Client, path: &str) -> Value {
         .post(&format!("{SET}/ofrep/v1/evaluate/{path}"), "{}")
         .await
         .json()
+}
+
+#[tokio::test]
+async fn publish_parses_only_the_changed_item_at_any_size() {
+    let member = RestMember::start().await;
+    let (coordinator, caller) = (member.coordinator(), Identity::default());
+    let flag = json!({"state": "ENABLED", "variants": {"on": 1}, "defaultVariant": "on"});
+    for size in [10, 200] {
+        let env = format!("size{size}");
+        let flags = (0..size).map(|number| (format!("flag{number}"), flag.clone()));
+        publish(member.client, &env, flags.collect()).await;
+        publish(member.client, &env, json!({"flag3": false})).await;
+        let set = ConfigSet::parse(Namespace::default(), "shop", &env).unwrap();
+        let read = |version| release::content(&coordinator, &caller, &set, version);
+        let (old, new) = (read(1).await.unwrap(), read(2).await.unwrap());
+        let mut parsed = Vec::new();
+        // Parsing would have created a new summary, or a new copy of the value.
+        for ((key, a, summary_a), (_, b, summary_b)) in old.entries().zip(new.entries()) {
+            if !Arc::ptr_eq(summary_a, summary_b) || a.value.as_ptr() != b.value.as_ptr() {
+                parsed.push(key);
+            }
+        }
+        assert_eq!(parsed, ["flag3"]);
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn document_built_from_stored_text_matches_its_model() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let values =
+        json!({"\"items\":{": "\"values\":{\n", "items": {}, "values": [1.5, {"a": null}]});
+    let secret = r#""items":{}"#;
+    let request =
+        json!({"changes": {secret: {"pin": 7}}, "secret": [secret], "files": {"f": "/w=="}});
+    publish(client, "prod", values.clone()).await;
+    client
+        .post(&format!("{SET}/releases"), &request.to_string())
+        .await
+        .expect(201);
+    for query in [
+        "",
+        "view=full",
+        "secrets=reveal",
+        "view=full&secrets=reveal",
+    ] {
+        let response = client.get(&format!("{SET}?{query}")).await;
+        let document: ConfigDocument = serde_json::from_value(response.expect(200)).unwrap();
+        assert_eq!(response.body, serde_json::to_string(&document).unwrap());
+        let mut expected = values.clone();
+        expected["f"] = json!("/w==");
+        if query.contains("reveal") {
+            expected[secret] = json!({"pin": 7});
+        }
+        assert_eq!(json!(document.plain.values), expected);
+        assert_eq!(document.items.is_some(), query.contains("full"));
+        for (key, item) in document.items.iter().flatten() {
+            assert_eq!(item.value.as_ref(), expected.get(key));
+        }
+    }
+    member.stop().await;
 }
 
 #[tokio::test]

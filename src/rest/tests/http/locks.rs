@@ -65,6 +65,10 @@ async fn wait_queue_pages_form_consistent_snapshot() {
             break;
         };
         query = format!("limit=2&page_token={token}");
+        for cut in 1..12 {
+            let path = format!("/v1/locks/orders?{}", &query[..query.len() - cut]);
+            client.get(&path).await.problem(400, "invalid-request");
+        }
     }
     assert_eq!(shown, waiters);
     member.stop().await;

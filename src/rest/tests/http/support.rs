@@ -60,7 +60,14 @@ impl RestMember {
     }
 
     pub(crate) async fn start_with(options: Options) -> Self {
-        let member = testkit_member::Member::start_with(options).await;
+        Self::new(testkit_member::Member::start_with(options).await)
+    }
+
+    pub(crate) async fn start_with_config(change: fn(&mut node::Config)) -> Self {
+        Self::new(testkit_member::Member::start_with_config(options(), change).await)
+    }
+
+    fn new(member: testkit_member::Member) -> Self {
         let client = Client {
             address: member.address,
         };

@@ -193,6 +193,18 @@ async fn watch_resets_when_cursor_is_compacted() {
 }
 
 #[tokio::test]
+async fn recipe_streams_reset_on_cursor_from_the_future() {
+    let member = RestMember::start().await;
+    let future = id(member.handle().revision().get() + 1);
+    for kind in ["locks", "elections", "groups"] {
+        let path = format!("/v1/{kind}/a/events?cursor={future}");
+        let mut events = member.client.events(Method::GET, &path, &[]).await;
+        assert_eq!(events.expect("reset").await.data["reason"], "future");
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn watch_resets_on_cursor_from_different_history() {
     let member = RestMember::start().await;
     let client = member.client;

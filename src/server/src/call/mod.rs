@@ -127,6 +127,11 @@ impl Call {
         self.client.is_secured
     }
 
+    /// Returns whether this member has closed the request's connection to enforce a limit.
+    pub fn is_evicted(&self) -> bool {
+        self.client.activity().is_evicted()
+    }
+
     /// Returns whether the client's certificate names a user.
     pub fn has_named_certificate(&self) -> bool {
         self.client.common_name.is_some()

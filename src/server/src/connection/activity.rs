@@ -68,6 +68,8 @@ struct Inner {
     seat: OnceLock<Seat>,
     /// Whether a request has been rejected because it couldn't pin the connection.
     is_turned_away: AtomicBool,
+    /// Whether we closed the connection to enforce a limit.
+    is_evicted: AtomicBool,
     task: OnceLock<AbortHandle>,
     addresses: OnceLock<(SocketAddr, SocketAddr)>,
 }
@@ -129,6 +131,7 @@ impl Activity {
             early_check: Arc::new(Semaphore::new(1)),
             seat: OnceLock::new(),
             is_turned_away: AtomicBool::new(false),
+            is_evicted: AtomicBool::new(false),
             task: OnceLock::new(),
             addresses: OnceLock::new(),
         }))
@@ -369,7 +372,12 @@ impl Activity {
         })
     }
 
+    pub(crate) fn is_evicted(&self) -> bool {
+        self.0.is_evicted.load(Ordering::Acquire)
+    }
+
     pub(crate) fn close(&self) {
+        self.0.is_evicted.store(true, Ordering::Release);
         if let Some(task) = self.0.task.get() {
             task.abort();
         }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use coordination::{ClientsBehind, Coordinator, history};
+use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
@@ -20,9 +21,39 @@ use super::namespace_labels::{NamespaceLabel, NamespaceLabels};
 pub(super) struct CoordinationCollector {
     pub(super) coordinator: Coordinator,
     pub(super) namespaces: NamespaceLabels,
+    /// We total the lost claims by label rather than by name. Otherwise, `_other` would go down
+    /// when a namespace got a label of its own.
+    pub(super) lost_claims: Mutex<BTreeMap<(NamespaceLabel, &'static str), u64>>,
 }
 
 impl CoordinationCollector {
+    fn encode_lost_claims(&self, encoder: &mut DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
+        let mut totals = self.lost_claims.lock();
+        // Start with some rows so that the metric exists even when nothing has been lost.
+        for cause in history::LOSS_CAUSES {
+            totals.entry((NamespaceLabel::Other, cause)).or_default();
+        }
+        for ((name, cause), count) in history::take_loss_counts(&self.coordinator) {
+            let label = self.namespaces.of_resource(&name);
+            *totals.entry((label, cause)).or_default() += count;
+        }
+        let rows = totals.iter().map(|((label, cause), count)| {
+            let namespace = self.namespaces.text(*label);
+            ([("namespace", namespace), ("cause", cause)], *count)
+        });
+        family(
+            encoder,
+            (
+                "quorate_claims_lost",
+                "Total number of times a holder lost a lock or a leader lost an election while \
+                 this member was the Raft leader, by namespace and cause.",
+                MetricType::Counter,
+            ),
+            rows,
+            counter_sample,
+        )
+    }
+
     fn encode_contended_holds(
         &self,
         encoder: &mut DescriptorEncoder<'_>,
@@ -128,6 +159,7 @@ impl Collector for CoordinationCollector {
             gauge(&mut encoder, name, help, signed(value))?;
         }
         self.encode_contended_holds(&mut encoder)?;
+        self.encode_lost_claims(&mut encoder)?;
         self.encode_clients_behind(&mut encoder, &census.clients_behind)?;
         counter(
             &mut encoder,

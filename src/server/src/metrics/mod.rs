@@ -125,6 +125,7 @@ impl Metrics {
         let recipes = CoordinationCollector {
             coordinator,
             namespaces: apis.requests.namespaces.clone(),
+            lost_claims: parking_lot::Mutex::default(),
         };
         metrics.registry.register_collector(Box::new(recipes));
         metrics

@@ -51,8 +51,8 @@ enum Source {
     Tenant(String),
     /// A client, when authentication is disabled.
     Address(IpAddr),
-    /// A configuration, or a lock that has waiters. The clients that use it may be connected to
-    /// other members.
+    /// A configuration, or a lock that has waiters or was lost. The clients that use it may be
+    /// connected to other members.
     Resources,
 }
 
@@ -111,7 +111,7 @@ impl NamespaceLabels {
     }
 
     /// Returns the label for a resource in the namespace `name`. A resource is either a
-    /// configuration or a lock that has waiters.
+    /// configuration or a lock that has waiters or was lost.
     pub(super) fn of_resource(&self, name: &str) -> NamespaceLabel {
         Value::new(name).map_or(NamespaceLabel::Other, |value| {
             self.add(value, Source::Resources)

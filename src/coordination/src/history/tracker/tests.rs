@@ -32,7 +32,7 @@ fn claim(tracker: &mut Tracker, prefix: &str, at: u32) -> KeyValue {
     event.kv
 }
 
-/// Deletes the claims in a single revision and returns the number of warnings.
+/// Deletes the claims in a single revision and returns the number of losses.
 fn delete<const N: usize>(
     tracker: &mut Tracker,
     claims: [KeyValue; N],
@@ -51,14 +51,15 @@ fn delete<const N: usize>(
         },
         previous: Some(claim),
     });
-    let warnings = events
+    let limit = SemaphoreLimit::read(br#"{"limit":2}"#);
+    let losses = events
         .iter()
-        .filter_map(|event| tracker.record_end(event, &end, &BTreeMap::new()))
+        .filter_map(|event| tracker.record_end(event, &end, &BTreeMap::new(), Some(limit)))
         .count();
     for event in &events {
         tracker.follow(event, end.at_ms);
     }
-    warnings
+    losses
 }
 
 fn cycle(tracker: &mut Tracker, prefix: &str, since: u32, until: u32, cause: Cause) -> usize {
@@ -67,7 +68,8 @@ fn cycle(tracker: &mut Tracker, prefix: &str, since: u32, until: u32, cause: Cau
 }
 
 fn tokens(tracker: &Tracker, prefix: &str, at_ms: u64) -> Vec<i64> {
-    let holds = tracker.history(prefix.as_bytes(), at_ms).holds;
+    let mut holds = tracker.history(prefix.as_bytes(), at_ms).holds;
+    holds.sort_by_key(|hold| -hold.token.get());
     holds.iter().map(|hold| hold.token.get()).collect()
 }
 
@@ -77,9 +79,8 @@ fn hold_starts_at_handoff_and_waiting_does_not_count_as_holding() {
     let [first, second, third, _] = [1, 2, 3, 4].map(|at| claim(&mut tracker, JOB, at));
     assert_eq!(delete(&mut tracker, [third], 10, EXPIRED), 0);
     assert_eq!(delete(&mut tracker, [first, second], 20, EXPIRED), 1);
-    assert_eq!(tokens(&tracker, JOB, 20), [4, 1]);
-    assert_eq!(tokens(&tracker, JOB, 19), [1]);
-    assert_eq!(tokens(&tracker, JOB, 1), [1]);
+    assert_eq!(tokens(&tracker, JOB, 20), [4]);
+    assert!(tokens(&tracker, JOB, 19).is_empty());
 }
 
 #[test]
@@ -101,16 +102,18 @@ fn lease_change_breaks_hold_without_starting_new_one() {
             at_ms: 3,
             cause: Cause::Released,
         };
-        let broken = tracker.record_end(&put, &end, &BTreeMap::new()).unwrap();
+        let (_, broken) = tracker
+            .record_end(&put, &end, &BTreeMap::new(), None)
+            .unwrap();
         assert_eq!(broken.id.lease(), LeaseId::new(1));
         assert_eq!(broken.end.as_ref().unwrap().cause.name(), "broken");
         tracker.follow(&put, 3);
-        assert_eq!(tokens(&tracker, JOB, u64::MAX), [1]);
+        assert!(tokens(&tracker, JOB, u64::MAX).is_empty());
 
         assert_eq!(delete(&mut tracker, [put.kv], 4, EXPIRED), 0);
         let holds = tracker.history(JOB.as_bytes(), u64::MAX).holds;
         assert_eq!(holds[0].since_ms, Some(4));
-        assert_eq!(holds[1..], [broken]);
+        assert_eq!(holds.len(), 1);
     }
 }
 
@@ -143,41 +146,51 @@ fn oldest_contended_hold_is_tracked_per_namespace() {
 }
 
 #[test]
-fn expired_shared_locks_cause_warning_but_are_not_archived() {
-    let mut tracker = loaded();
-    for prefix in ["/a/semaphores/job/claims/", "/a/rw-locks/job/read/"] {
-        assert_eq!(cycle(&mut tracker, prefix, 1, 2, Cause::Released), 0);
-        assert_eq!(cycle(&mut tracker, prefix, 3, 4, EXPIRED), 1);
+fn shared_lock_is_only_lost_by_its_holders() {
+    let (read, write) = ("/a/rw-locks/job/read/", "/a/rw-locks/job/write/");
+    let permit = "/a/semaphores/job/claims/";
+    for prefixes in [[read, read, write, read], [permit; 4]] {
+        let mut tracker = loaded();
+        let [first, second, third, fourth] =
+            [1, 2, 3, 4].map(|at| claim(&mut tracker, prefixes[at as usize - 1], at));
+        assert_eq!(delete(&mut tracker, [fourth], 5, EXPIRED), 0);
+        assert_eq!(delete(&mut tracker, [second, third], 6, EXPIRED), 1);
+        assert_eq!(delete(&mut tracker, [first], 7, Cause::Released), 0);
+        assert!(tracker.shared.is_empty());
+        assert_eq!(tracker.archive.allocated_bytes(), 0);
     }
-    assert_eq!(tracker.archive.allocated_bytes(), 0);
+}
+
+#[test]
+fn differently_escaped_name_cannot_pass_for_another_lock() {
+    let mut tracker = loaded();
+    assert_eq!(cycle(&mut tracker, "/a/locks/%6Aob/", 1, 2, EXPIRED), 0);
 }
 
 #[test]
 fn history_reports_how_far_back_it_is_complete() {
     let mut tracker = loaded();
-    cycle(&mut tracker, JOB, 1, 1, EXPIRED);
-    for at in 2..=100 {
+    for at in 1..=100 {
         cycle(&mut tracker, JOB, at, at, Cause::Released);
     }
-    let expected: Vec<i64> = (51..=100).rev().chain([1]).collect();
+    let expected: Vec<i64> = (51..=100).rev().collect();
     assert_eq!(tokens(&tracker, JOB, u64::MAX), expected);
     let complete = tracker.history(JOB.as_bytes(), u64::MAX).complete_since;
-    assert_eq!((complete.abnormal_ms, complete.short_ms), (0, 50));
+    assert_eq!((complete.long_ms, complete.short_ms), (0, 50));
 
     tracker.begin_loading();
     // The tracker can't tell yet whether this claim is the holder.
-    cycle(&mut tracker, JOB, 150, 151, EXPIRED);
+    cycle(&mut tracker, JOB, 150, 151, Cause::Released);
     tracker.finish_loading(200);
     assert_eq!(tokens(&tracker, JOB, u64::MAX), expected);
     let complete = tracker.history(JOB.as_bytes(), u64::MAX).complete_since;
-    assert_eq!((complete.abnormal_ms, complete.long_ms), (200, 200));
+    assert_eq!((complete.long_ms, complete.short_ms), (200, 200));
 }
 
 #[test]
 #[ignore = "slow: tracks a million names"]
-fn flood_of_short_holds_spares_long_or_expired_holds_and_other_namespaces() {
+fn flood_of_short_holds_spares_long_holds_and_other_namespaces() {
     let mut tracker = loaded();
-    cycle(&mut tracker, JOB, 1, 2, EXPIRED);
     cycle(&mut tracker, JOB, 3, 1003, Cause::Released);
     cycle(&mut tracker, JOB, 1004, 1005, Cause::Released);
     cycle(
@@ -198,7 +211,7 @@ fn flood_of_short_holds_spares_long_or_expired_holds_and_other_namespaces() {
     }
     assert!(tracker.archive.allocated_bytes() <= 4 * 1024 * 1024);
     assert!(tracker.claims.is_empty() && tracker.contended.is_empty());
-    assert_eq!(tokens(&tracker, JOB, u64::MAX), [3, 1]);
+    assert_eq!(tokens(&tracker, JOB, u64::MAX), [3]);
     assert_eq!(tokens(&tracker, "/quiet/locks/job/", u64::MAX), [1006]);
     let complete = tracker.history(JOB.as_bytes(), u64::MAX).complete_since;
     let is_kept = |at: u64| !tokens(&tracker, &format!("/a/locks/{at}/"), at).is_empty();
@@ -209,7 +222,13 @@ fn flood_of_short_holds_spares_long_or_expired_holds_and_other_namespaces() {
 fn many_namespaces_use_bounded_memory() {
     let mut tracker = loaded();
     for at in 1..30_000 {
-        cycle(&mut tracker, &format!("/{at}/locks/job/"), at, at, EXPIRED);
+        cycle(
+            &mut tracker,
+            &format!("/{at}/locks/job/"),
+            at,
+            at,
+            Cause::Released,
+        );
     }
     assert!(tracker.archive.allocated_bytes() <= 4 * 1024 * 1024);
 }

@@ -19,7 +19,8 @@ use utoipa::ToSchema;
 use crate::config::set::{SetParams, SetPath, set_url};
 use crate::config::stream::{NextStep, next_step};
 use crate::events::cursor::Cursor;
-use crate::events::framing::{Frame, Framing, Heartbeat, Source, respond};
+use crate::events::framing::{Frame, Framing, Source, respond};
+use crate::events::heartbeat::Heartbeat;
 use crate::events::resume::{CursorParams, Progress, StreamStart};
 use crate::middleware::tickets::Sealer;
 use crate::operation::with_explicit_namespace;
@@ -100,12 +101,13 @@ pub(crate) async fn subscribe(
     caller: Caller,
     SetPath(set): SetPath,
     Query(cursor): Query<CursorParams>,
+    heartbeat: Heartbeat,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let since = StreamStart::from_request(&headers, cursor);
     let framing = Framing::accepted(&headers).unwrap_or(Framing::EventStream);
     let selection = Selection::live(set);
-    let update = FlagStream::open(rest.clone(), caller, selection, since);
+    let update = FlagStream::open(rest.clone(), caller, selection, since, heartbeat);
     Ok(respond(framing, rest.unless_stopping(update).await??))
 }
 
@@ -126,6 +128,7 @@ impl FlagStream {
         caller: Caller,
         selection: Selection,
         since: StreamStart,
+        heartbeat: Heartbeat,
     ) -> Result<Self, Problem> {
         rest.handle()
             .prepare_reads(Consistency::Linearizable)
@@ -145,7 +148,6 @@ impl FlagStream {
             None => Changes::start(&rest.coordinator, &caller, &selection).await?,
         };
         let watched = watched_range(&selection.set.prefix());
-        let heartbeat = rest.heartbeat(caller.expires_at());
         let heartbeat = heartbeat.while_readable(rest.handle(), &caller, watched);
         Ok(Self {
             rest,

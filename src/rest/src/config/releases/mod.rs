@@ -18,7 +18,7 @@ use configuration::item::size;
 use configuration::set::ConfigSet;
 use coordination::bytes_of;
 use coordination::config::{ReleaseMetadata, release, secrets};
-use model::{KeyRange, KeyValue, RangeRequest, RangeResponse, Revision};
+use model::{KeyRange, KeyValue, RangeRequest, RangeResponse, Revision, SortOrder};
 use recipes::config::{about_key, number, part, version_of_release};
 use rest_model::{ItemDocument, ListedRelease, Plain, ReleaseList, ReleaseSummary, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -109,7 +109,8 @@ pub(crate) async fn list(
     // starts. Find out with a keys-only read.
     let older = RangeRequest {
         keys_only: true,
-        ..RangeRequest::new(from(1))
+        order: SortOrder::Descend,
+        ..RangeRequest::new(from(1)).with_limit(page.limit)
     };
     let older = rest
         .coordinator
@@ -123,8 +124,7 @@ pub(crate) async fn list(
             .iter()
             .filter_map(|kv| version_of_release(&kv.key))
     };
-    let limit = usize::try_from(page.limit).unwrap_or(usize::MAX);
-    let start = versions().rev().take(limit).min().unwrap_or(1);
+    let start = versions().min().unwrap_or(1);
     let found = read(&rest, &page, from(start), revision).await?;
     let secret_keys = secrets::keys(&rest.coordinator, &caller, &set).await?;
     let response = || {
@@ -144,9 +144,8 @@ pub(crate) async fn list(
             prefix: folder,
             after: oldest.to_string().into(),
         };
-        let next_page_token = versions()
-            .any(|version| version < oldest)
-            .then(|| cursor.encode());
+        let has_more = older.more || versions().any(|version| version < oldest);
+        let next_page_token = has_more.then(|| cursor.encode());
         let listing = ReleaseList {
             items,
             secret_keys,

@@ -7,6 +7,7 @@ use axum::response::Response;
 use configuration::diff::{changed_secrets, diff, schema_change};
 use configuration::item::{Items, size};
 use configuration::set::ConfigSet;
+use configuration::summary::SummarizedContent;
 use coordination::config;
 use coordination::config::{PublishRequest, Published, Source, clients, release, secrets};
 use rest_model::{ReleaseCheck, ReleasedDocument};
@@ -243,8 +244,7 @@ async fn released(
                 &base.items,
                 &release.items,
             ),
-            warning: (is_large(&release.items) && !is_large(&base.items))
-                .then_some(SIZE_WARNING.into()),
+            warning: (is_large(&release) && !is_large(&base)).then_some(SIZE_WARNING.into()),
             revision: revision.get(),
         };
         reply(StatusCode::CREATED, revision, [location, etag], &document)
@@ -257,12 +257,10 @@ async fn released(
 
 /// Returns whether the items' JSON is larger than [`SMALL_VALUES_BYTES_MAX`]. Secrets count at
 /// their stored size, since a stream may reveal them.
-fn is_large(items: &Items) -> bool {
+fn is_large(content: &SummarizedContent) -> bool {
     let mut bytes = 0;
-    items.iter().any(|(key, stored)| {
-        let shown = item::document(stored).value;
-        bytes += key.len() + r#""":,"#.len();
-        bytes += shown.map_or(stored.value.len(), |value| value.to_string().len());
+    content.entries().any(|(key, _, summary)| {
+        bytes += key.len() + r#""":,"#.len() + summary.shown_bytes();
         bytes > SMALL_VALUES_BYTES_MAX
     })
 }

@@ -1,7 +1,7 @@
-//! Caches everything derived from a release: its parsed form (including compiled flags), documents,
-//! and events.
+//! Caches what's costly to derive and the same for many clients: a release's parsed form (including
+//! compiled flags), documents, and events.
 //!
-//! Entries never need to be invalidated. Each key includes the revision that created the release,
+//! Entries never need to be invalidated. Each key includes the revision that its value comes from,
 //! and every request first reads that revision from the store with the caller's permissions. A
 //! request therefore can't hit the entry for a deleted release, or for an older release that had
 //! the same number.
@@ -9,9 +9,12 @@
 //! This works because a revision always refers to the same state for as long as the process runs. A
 //! snapshot from the leader continues the same sequence of revisions, and a restore starts a new
 //! process.
+//!
+//! The cache also keeps a few hints, which are weak references to values that make it cheaper to
+//! load a set's next release. A hint may be outdated, so its user compares it with the store.
 
 use std::any::Any;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use admission::WeakMap;
 use bytes::Bytes;
@@ -20,13 +23,11 @@ use parking_lot::Mutex;
 use quick_cache::{Weighter, unsync};
 use tokio::sync::OnceCell;
 
-use crate::config::error::Error;
-
 /// The overhead of an entry in bytes, not counting its key and value.
 const ENTRY_BYTES: usize = 256;
 
 #[derive(Debug)]
-pub(super) struct Cache {
+pub(crate) struct Cache {
     entries: Mutex<unsync::Cache<Key, Entry, ByMemory>>,
     /// The computations in progress. The key includes the tenant because a computation has to wait
     /// for permits, and one tenant must never wait for another's permits.
@@ -36,11 +37,17 @@ pub(super) struct Cache {
 /// A cache key, which must cover every input that the value depends on. Each variant maps to
 /// exactly one value type.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum Key {
+pub(crate) enum Key {
     /// A release's key in the store and the revision that created it.
     Release(Bytes, Revision),
     Document(String),
     Event(String),
+    /// An event that describes the keys under a prefix at a revision, in the named format.
+    State(Bytes, Revision, &'static str),
+    /// A hint: the release that was last loaded for the set with this prefix.
+    LastLoaded(Bytes),
+    /// A hint: the content that this member is proposing for the set with this prefix.
+    Proposed(Bytes),
 }
 
 type Value = Arc<dyn Any + Send + Sync>;
@@ -56,7 +63,7 @@ struct ByMemory;
 
 impl Cache {
     /// Creates a cache that holds up to `bytes_max` bytes of memory.
-    pub(super) fn new(bytes_max: usize) -> Self {
+    pub(crate) fn new(bytes_max: usize) -> Self {
         let entries = unsync::Cache::with_weighter(bytes_max as u64, ByMemory);
         Self {
             entries: Mutex::new(entries),
@@ -69,15 +76,15 @@ impl Cache {
     ///
     /// Concurrent requests from the same tenant wait for that value. Errors aren't shared between
     /// requests.
-    pub(super) async fn get_or_make<T, F>(
+    pub(crate) async fn get_or_make<T, E, F>(
         &self,
         tenant: &str,
         key: Key,
         make: impl FnOnce() -> F,
-    ) -> Result<Arc<T>, Error>
+    ) -> Result<Arc<T>, E>
     where
         T: Any + Send + Sync,
-        F: Future<Output = Result<(T, usize), Error>>,
+        F: Future<Output = Result<(T, usize), E>>,
     {
         if let Some(value) = self.get(&key) {
             return Ok(downcast(value));
@@ -98,9 +105,23 @@ impl Cache {
                 bytes,
             };
             self.entries.lock().insert(key, entry);
-            Ok::<_, Error>(value)
+            Ok::<_, E>(value)
         };
         pending.get_or_try_init(insert).await.cloned().map(downcast)
+    }
+
+    /// Makes `value` the hint for `key`, without keeping it alive.
+    pub(crate) fn set_hint<T: Any + Send + Sync>(&self, key: Key, value: &Arc<T>) {
+        let entry = Entry {
+            value: Arc::new(Arc::downgrade(value)),
+            bytes: size_of::<T>(),
+        };
+        self.entries.lock().insert(key, entry);
+    }
+
+    /// Returns the hint for `key`, if its value is still alive.
+    pub(crate) fn hint<T: Any + Send + Sync>(&self, key: &Key) -> Option<Arc<T>> {
+        downcast::<Weak<T>>(self.get(key)?).upgrade()
     }
 
     fn get(&self, key: &Key) -> Option<Value> {
@@ -115,7 +136,10 @@ fn downcast<T: Any + Send + Sync>(value: Value) -> Arc<T> {
 impl Weighter<Key, Entry> for ByMemory {
     fn weight(&self, key: &Key, entry: &Entry) -> u64 {
         let key_bytes = match key {
-            Key::Release(key, _) => key.len(),
+            Key::Release(key, _)
+            | Key::State(key, ..)
+            | Key::LastLoaded(key)
+            | Key::Proposed(key) => key.len(),
             Key::Document(text) | Key::Event(text) => text.capacity(),
         };
         (ENTRY_BYTES + key_bytes + entry.bytes) as u64
@@ -142,7 +166,7 @@ mod tests {
     async fn get(cache: &Cache, tenant: &str, number: u8, value: u8) -> Arc<u8> {
         let make = || async {
             tokio::task::yield_now().await;
-            Ok((value, BYTES_MAX / 4))
+            Ok::<_, ()>((value, BYTES_MAX / 4))
         };
         cache.get_or_make(tenant, key(number), make).await.unwrap()
     }
@@ -158,9 +182,9 @@ mod tests {
     #[tokio::test]
     async fn cache_computation_does_not_block_other_tenants() {
         let cache = Cache::new(BYTES_MAX);
-        let mut stuck = pin!(cache.get_or_make::<u8, _>("a", key(0), pending));
+        let mut stuck = pin!(cache.get_or_make::<u8, (), _>("a", key(0), pending));
         assert!(stuck.as_mut().now_or_never().is_none());
-        let other = cache.get_or_make("b", key(0), || async { Ok((7_u8, 1)) });
+        let other = cache.get_or_make("b", key(0), || async { Ok::<_, ()>((7_u8, 1)) });
         assert!(other.now_or_never().is_some());
     }
 

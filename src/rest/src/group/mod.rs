@@ -1,12 +1,14 @@
 //! Serves groups. A member stays in a group until it leaves, or until its session is closed or
-//! expires. Every event carries the full list of members.
+//! expires.
+
+mod events;
 
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
 use coordination::{Keys, ReadAt, bytes_of, session};
-use model::{Identity, KeyRange, KeyValue};
+use model::{KeyRange, KeyValue};
 use recipes::group::{Join, JoinOutcome};
 use recipes::names::SessionId;
 use recipes::session::Session;
@@ -16,10 +18,6 @@ use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use crate::events::framing::Frame;
-use crate::events::resource_stream::ResourceEvents;
-use crate::events::resume::CursorParams;
-use crate::events::subscription::Subscription;
 use crate::lists::{Item, list_of};
 use crate::lock::holder::{name_of_session, owner_of_session, session_of};
 use crate::lock::if_lock::IfLock;
@@ -52,7 +50,7 @@ pub(crate) fn table() -> Vec<Route> {
                 retry: Harmless;
             show =>
                 callers: Readers, effect: Read, holds: Nothing, scope: "read", audit: Read;
-            subscribe =>
+            events::subscribe =>
                 callers: Readers, effect: Read, holds: Stream, scope: "read", audit: Read;
         },
         list(),
@@ -442,62 +440,4 @@ pub(crate) async fn show(
             .sum::<usize>();
     let response = || reply(StatusCode::OK, keys.revision(), [], &state);
     Ok(rest.coordinator.render(&caller, bytes, response).await)
-}
-
-/// Watch a group. Streams the member list whenever it changes.
-///
-/// - `members`: the full member list as of a single store revision.
-/// - `progress`: nothing else has changed up to this revision.
-/// - `reset`: the cursor is invalid, so the current state is sent next.
-/// - `goaway`: the server is closing the stream, and you should reconnect.
-///
-/// Each event ID is a cursor. To resume without missing or repeating events, pass the last one you
-/// received in `Last-Event-ID` or `cursor`.
-#[utoipa::path(
-    get,
-    path = "/groups/{name}/events",
-    operation_id = "followGroup",
-    tag = "groups",
-    params(
-        (
-            "name" = String,
-            Path,
-            description = "The group name. Encode any slashes as `%2F`.",
-            example = "workers"
-        ),
-        CursorParams,
-    )
-)]
-pub(crate) async fn subscribe(
-    group: Resource,
-    subscription: Subscription,
-) -> Result<Response, Problem> {
-    let caller = subscription.caller.identity();
-    subscription
-        .stream(group.prefix(), GroupEvents { group, caller })
-        .await
-}
-
-struct GroupEvents {
-    caller: Identity,
-    group: Resource,
-}
-
-impl ResourceEvents for GroupEvents {
-    async fn snapshot(&mut self, rest: &Rest, keys: &Keys) -> Vec<Frame> {
-        let event = || Frame::event("members", &GroupState::new(&self.group, keys));
-        vec![
-            rest.coordinator
-                .render(&self.caller, bytes_of(keys.iter()), event)
-                .await,
-        ]
-    }
-
-    /// Sends the full list again, since any revision that changes the keys also changes the members
-    /// or their values.
-    async fn changes(&mut self, rest: &Rest, keys: &Keys) -> Vec<Frame> {
-        self.snapshot(rest, keys).await
-    }
-
-    fn resume_from(&mut self, _: &Keys) {}
 }
