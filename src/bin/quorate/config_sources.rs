@@ -99,10 +99,10 @@ fn read_file(invoked: &[OsString], file: &Path, variables: &Variables) -> Result
 /// Parses the arguments without letting clap read the environment, since clap would treat an empty
 /// variable as a value. We only tell clap about the variables when showing help.
 fn parse(arguments: &[OsString]) -> Result<ArgMatches, clap::Error> {
-    let command = invocation::command(arguments.first());
-    let parsed = without_variables(command.clone()).try_get_matches_from(arguments);
+    let command = || invocation::command(arguments.first());
+    let parsed = without_variables(command()).try_get_matches_from(arguments);
     parsed.map_err(|error| match error.kind() {
-        ErrorKind::DisplayHelp => command
+        ErrorKind::DisplayHelp => command()
             .try_get_matches_from(arguments)
             .err()
             .unwrap_or(error),

@@ -5,6 +5,7 @@
 //! argument after the client flags is a client command. The server never takes such an argument.
 
 use std::ffi::OsString;
+use std::mem::take;
 use std::path::Path;
 use std::sync::LazyLock;
 
@@ -31,18 +32,19 @@ const OFFLINE: [&str; 3] = ["status", "list", "restore"];
 /// a server.
 const DATA_DIR: &str = "--data-dir";
 
-/// Returns the arguments to pass to the client CLI, or `None` if they're for one of this binary's
-/// own commands.
+/// Returns the command tree and arguments to pass to the client CLI, or `None` if the arguments are
+/// for one of this binary's own commands.
 pub(crate) fn client_arguments(
     arguments: impl IntoIterator<Item = OsString>,
-) -> Option<Vec<OsString>> {
+) -> Option<(Command, Vec<OsString>)> {
     let mut arguments: Vec<OsString> = arguments.into_iter().collect();
     let is_etcdctl = Path::new(arguments.first()?)
         .file_stem()
         .is_some_and(|name| name == ETCDCTL);
     let name = if is_etcdctl { ETCDCTL } else { "quorate" };
     arguments[0] = name.into();
-    let at = ctl::command_at(&arguments);
+    let client = ctl::commands(name);
+    let at = ctl::command_at(&client, &arguments);
     let word = |offset: usize| {
         at.and_then(|at| arguments.get(at + offset)?.to_str())
             .unwrap_or_default()
@@ -61,8 +63,9 @@ pub(crate) fn client_arguments(
                     .iter()
                     .any(|word| is_of_stopped(word) || is_help(word))
             || !is_etcdctl && (next.starts_with('-') || next.is_empty()));
-    let is_client = is_etcdctl || ctl::is_command(command) && command != "completion";
-    (is_client && !is_offline).then_some(arguments)
+    let is_client =
+        is_etcdctl || client.find_subcommand(command).is_some() && command != "completion";
+    (is_client && !is_offline).then_some((client, arguments))
 }
 
 /// Returns the arguments for the binary's own parser.
@@ -75,7 +78,9 @@ pub(crate) fn server_arguments(arguments: impl IntoIterator<Item = OsString>) ->
         .iter()
         .map(|one| one.to_string_lossy().into_owned())
         .collect();
-    let Some(at) = ctl::command_at(&arguments).filter(|at| ctl::is_command(&texts[*at])) else {
+    let client = ctl::commands("quorate");
+    let is_command = |at: &usize| client.find_subcommand(&texts[*at]).is_some();
+    let Some(at) = ctl::command_at(&client, &arguments).filter(is_command) else {
         return arguments;
     };
     let format =
@@ -102,10 +107,14 @@ pub(crate) fn command(name: Option<&OsString>) -> Command {
     let mut client = ctl::commands("quorate").name("quorate").bin_name("quorate");
     client.build();
     let own = Cli::command();
-    let is_new = |command: &&Command| {
+    let is_new = |command: &&mut Command| {
         own.find_subcommand(command.get_name()).is_none() && command.get_name() != "help"
     };
-    let added: Vec<Command> = client.get_subcommands().filter(is_new).cloned().collect();
+    let added: Vec<Command> = client
+        .get_subcommands_mut()
+        .filter(is_new)
+        .map(take)
+        .collect();
     let save = client
         .find_subcommand("snapshot")
         .and_then(|snapshot| snapshot.find_subcommand("save"));
@@ -163,7 +172,7 @@ mod tests {
     use super::*;
 
     fn client(arguments: &[&str]) -> Option<String> {
-        let arguments = client_arguments(arguments.iter().map(OsString::from))?;
+        let (_, arguments) = client_arguments(arguments.iter().map(OsString::from))?;
         arguments.join(std::ffi::OsStr::new(" ")).into_string().ok()
     }
 
@@ -246,7 +255,7 @@ mod tests {
             ),
         ] {
             let called = || called.split(' ').map(OsString::from);
-            assert_eq!(client_arguments(called()), None);
+            assert!(client_arguments(called()).is_none());
             assert_eq!(
                 server_arguments(called()).join(std::ffi::OsStr::new(" ")),
                 OsString::from(own)

@@ -40,11 +40,11 @@ fn main() -> ExitCode {
     if let Some(exit_code) = configuration::schema::run_if_checker().or_else(ctl::run_if_watchdog) {
         return exit_code;
     }
-    if let Some(arguments) = invocation::client_arguments(std::env::args_os()) {
+    if let Some((commands, arguments)) = invocation::client_arguments(std::env::args_os()) {
         if arguments[0] != ctl::ETCDCTL {
-            misspellings::print_warnings();
+            misspellings::print_warnings(Some(&commands));
         }
-        return ctl::main(arguments, |snapshot| {
+        return ctl::main(commands, arguments, |snapshot| {
             Box::pin(snapshot_sink::store(snapshot))
         });
     }
@@ -85,7 +85,7 @@ fn error_chain(error: &anyhow::Error) -> String {
 fn run(usual: Mode) -> Result<()> {
     let (cli, warnings) = parse()?;
     if cli.server_flags().is_none() && !matches!(cli.task, Some(Task::TestMember)) {
-        misspellings::print_warnings();
+        misspellings::print_warnings(None);
     }
     match cli.task {
         Some(Task::Init(flags)) => init::run(flags),

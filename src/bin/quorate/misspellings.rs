@@ -16,19 +16,29 @@ const PREFIX: &str = "QUORATE_";
 /// How much of a name has to match a known name, as a fraction. The prefix doesn't count.
 const SIMILARITY_MIN: f64 = 0.55;
 
-/// The variables that any of our commands read.
+/// The SDKs' variables that don't belong to a flag.
+const OF_SDKS: [&str; 2] = ["QUORATE_ENDPOINTS_IN_ORDER", "QUORATE_SESSION_DIR"];
+
+/// The variables that any of our commands or SDKs read.
 static KNOWN: LazyLock<BTreeSet<String>> = LazyLock::new(|| {
     let programs = [
         Cli::command(),
         ctl::commands("quorate"),
         ctl::commands(ctl::ETCDCTL),
     ];
-    programs.iter().flat_map(variables_of).collect()
+    let of_flags = programs.iter().flat_map(variables_of);
+    of_flags.chain(OF_SDKS.map(str::to_owned)).collect()
 });
 
 /// Prints warnings about this process's environment. A member logs them instead.
-pub(crate) fn print_warnings() {
-    for text in std::env::vars_os().filter_map(|(name, _)| warning(name.to_str()?)) {
+///
+/// [`KNOWN`] takes longer to build than a client command takes to run, so we first rule out the
+/// variables of the `client` tree, if the caller already has one.
+pub(crate) fn print_warnings(client: Option<&Command>) {
+    let of_client = client.map(variables_of).unwrap_or_default();
+    let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    let others = names.filter(|name| !of_client.contains(name));
+    for text in others.filter_map(|name| warning(&name)) {
         eprintln!("Warning: {text}");
     }
 }
@@ -72,6 +82,7 @@ mod tests {
             ("QUORATE_NMAE", "QUORATE_NAME"),
             ("QUORATE_QUOTA_BYTES", "QUORATE_QUOTA_BACKEND_BYTES"),
             ("QUORATE_CAFILE", "QUORATE_CA_FILE"),
+            ("QUORATE_SESSIONS_DIR", "QUORATE_SESSION_DIR"),
         ] {
             let expected = format!("{wrong} has no effect: did you mean {right}?");
             assert_eq!(warning(wrong), Some(expected));
@@ -87,6 +98,7 @@ mod tests {
             "QUORATE_TOKEN",
             "QUORATE_CA_FILE",
             "QUORATE_ENDPOINTS_IN_ORDER",
+            "QUORATE_SESSION_DIR",
             "QUORATE_USER",
             "QUORATE_SERVICE_HOST",
             "QUORATE_SERVICE_PORT_CLIENT",

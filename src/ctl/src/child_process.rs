@@ -14,11 +14,13 @@ use std::time::Duration;
 use dial::uptime;
 use rustix::process::{Pid, Signal};
 use tokio::process::{Child, Command};
+use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
 use crate::exit::Exit;
 use crate::interrupts::{Interrupt, Interrupts};
 use crate::process_tree::{POLL_INTERVAL, ProcessTree};
+use crate::session_deletion::SessionDeletion;
 use crate::watchdog::{ARGUMENT, own_program};
 use crate::watchdog_link::{Deadline, Launch, Link, Order, Program, Report};
 
@@ -35,6 +37,9 @@ const ENDING_SIGNALS: [Signal; 4] = [Signal::HUP, Signal::INT, Signal::QUIT, Sig
 const UPDATES_PER_DEADLINE: u32 = 16;
 const UPDATE_INTERVAL_MIN: Duration = Duration::from_millis(10);
 
+/// Has a single permit, which is needed to reap orphans. See [`without_reaping`].
+static REAPING: Semaphore = Semaphore::const_new(1);
+
 /// A handle to the user's program. Dropping it makes the watchdog terminate the program.
 pub(crate) struct ChildProcess {
     watchdog: Child,
@@ -48,6 +53,8 @@ pub(crate) struct ChildProcess {
     ending: Option<Interrupt>,
     /// The program's outcome. If it exited for several reasons, this reflects the first one we saw.
     result: Option<Result<(), Exit>>,
+    /// The session that the watchdog deletes if we're killed. Set this before [`Self::start`].
+    pub(crate) deletion: Option<SessionDeletion>,
     /// Whether [`Self::wait`] found that the program never ran.
     pub(crate) has_failed_to_start: bool,
 }
@@ -84,7 +91,7 @@ impl ChildProcess {
     ///
     /// If `expiry` is given and the watchdog gets killed, this process adopts the watchdog's
     /// orphans, which would otherwise keep running alongside the next holder. So if you pass
-    /// `expiry`, you must not spawn any other children after this call, or they'd be mistaken for
+    /// `expiry`, any other children must run inside [`without_reaping`], or they'd be mistaken for
     /// orphans.
     pub(crate) fn prepare(
         input: impl AsFd,
@@ -117,6 +124,7 @@ impl ChildProcess {
             tree,
             ending: None,
             result: None,
+            deletion: None,
             has_failed_to_start: false,
         })
     }
@@ -132,6 +140,7 @@ impl ChildProcess {
             program,
             deadline,
             grace: self.grace(),
+            deletion: self.deletion.take(),
         };
         self.link.send(launch).await;
     }
@@ -158,7 +167,10 @@ impl ChildProcess {
     /// [`Self::stop`] or [`Self::terminate`].
     pub(crate) async fn wait(&mut self) -> Result<(), Exit> {
         loop {
-            self.tree.reap();
+            match REAPING.try_acquire() {
+                Ok(_permit) => self.tree.reap(),
+                Err(_) => self.tree.refresh(),
+            }
             let interval = self.extend_deadline().await;
             tokio::select! {
                 // Check for signals first. Even if Ctrl-C kills the program instantly, we still
@@ -297,6 +309,13 @@ impl Expiry {
             kill_at: expiry.saturating_sub(margin - grace_within(margin)),
         }
     }
+}
+
+/// Runs `task`, which spawns a child and waits for it. In the meantime, we don't reap orphans, since
+/// we might discard that child's exit status.
+pub(crate) async fn without_reaping<T>(task: impl Future<Output = T>) -> T {
+    let _permit = REAPING.acquire().await;
+    task.await
 }
 
 /// Returns how long to wait between SIGTERM and SIGKILL, given that another client may take over

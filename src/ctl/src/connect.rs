@@ -64,6 +64,18 @@ pub(crate) fn check_endpoints(config: &Config, is_etcdctl: bool) -> Result<(), E
     Ok(())
 }
 
+/// Reads the SDKs' `QUORATE_ENDPOINTS_IN_ORDER` variable.
+pub(crate) fn endpoints_in_order() -> Result<bool, Exit> {
+    let value = std::env::var_os("QUORATE_ENDPOINTS_IN_ORDER").unwrap_or_default();
+    match value.to_str() {
+        Some("true") => Ok(true),
+        Some("false" | "") => Ok(false),
+        _ => Err(Exit::bad_args(format!(
+            "QUORATE_ENDPOINTS_IN_ORDER must be true or false, but it's {value:?}"
+        ))),
+    }
+}
+
 /// Returns whether the user gave a username or an access token.
 pub(crate) fn has_credentials(global: &Global, matches: &ArgMatches) -> bool {
     global.user.is_some() || global.auth_jwt_token.is_some() || has_token_file(matches)

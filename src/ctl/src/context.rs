@@ -17,6 +17,8 @@ pub(crate) struct Context {
     pub(crate) config: Config,
     /// The `--dial-timeout` that the user gave. Without one, the SDK adapts to slow members.
     pub(crate) dial_timeout: Option<Duration>,
+    /// Whether REST clients try the endpoints in the order listed, instead of shuffling them.
+    pub(crate) endpoints_in_order: bool,
     pub(crate) out: Printer,
     /// Whether the binary was invoked as `etcdctl`.
     pub(crate) is_etcdctl: bool,
@@ -77,26 +79,37 @@ impl Context {
                 endpoint.clone()
             }
         });
-        let mut builder = Builder::default()
+        let mut builder = builder_for(config)
             .endpoints(endpoints)
-            .timeout(config.request_timeout);
+            .endpoints_in_order(self.endpoints_in_order);
         if let Some(timeout) = self.dial_timeout {
             builder = builder.connect_timeout(timeout);
         }
         if let Some(name) = self.namespace.as_ref().and_then(Namespace::chosen) {
             builder = builder.namespace(name);
         }
-        if let Some(token) = &config.token {
-            builder = builder.token(token.clone());
-        }
-        if let Some(user) = &config.user {
-            builder = builder.user(&user.name, &user.password);
-        }
-        if let Some(tls) = &config.tls {
-            builder = builder.tls(tls.clone());
-        }
         builder
     }
+}
+
+/// Returns an SDK builder with only the settings in `config`.
+///
+/// The builder ignores the environment. In particular, `QUORATE_SESSION_DIR` must never apply to a
+/// wrapper, whose program can outlive it.
+pub(crate) fn builder_for(config: &Config) -> Builder {
+    let mut builder = Builder::default()
+        .endpoints(&config.endpoints)
+        .timeout(config.request_timeout);
+    if let Some(token) = &config.token {
+        builder = builder.token(token.clone());
+    }
+    if let Some(user) = &config.user {
+        builder = builder.user(&user.name, &user.password);
+    }
+    if let Some(tls) = &config.tls {
+        builder = builder.tls(tls.clone());
+    }
+    builder
 }
 
 /// Builds an SDK client. An unusable TLS file has the same exit code as it does for the etcd API.

@@ -8,9 +8,10 @@ use std::collections::VecDeque;
 use std::fs::{read, read_dir, read_to_string};
 use std::time::Duration;
 
+use rustix::io::Errno;
 use rustix::process::{
     Pid, Signal, WaitOptions, getpgid, getpid, kill_process, kill_process_group, test_kill_process,
-    test_kill_process_group, waitpid,
+    test_kill_process_group, wait, waitpid,
 };
 
 /// How often to poll processes that can exit without us getting a signal.
@@ -139,6 +140,18 @@ impl ProcessTree {
         adopted.retain(|pid| !unrelated.contains(pid));
         adopted
     }
+}
+
+/// Returns `true` only if it's certain that none of this process's descendants are left, whoever
+/// they belong to. Call this after [`ProcessTree::adopting`]. It may reap a child.
+///
+/// A subreaper inherits every orphan below it, so as long as it has a descendant, it has a child.
+pub(crate) fn has_no_descendants() -> bool {
+    #[cfg(target_os = "linux")]
+    let is_subreaper = matches!(rustix::process::child_subreaper(), Ok(Some(_)));
+    #[cfg(not(target_os = "linux"))]
+    let is_subreaper = false;
+    is_subreaper && matches!(wait(WaitOptions::NOHANG), Err(Errno::CHILD))
 }
 
 /// Returns the ID of a process's session. This only works on Linux. See `proc_pid_stat(5)`.

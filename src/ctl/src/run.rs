@@ -23,7 +23,7 @@ use crate::interrupts::die_of_ctrl_c;
 use crate::keys::{get, lease, lock, mirror, put, txn, watch};
 use crate::printable;
 use crate::recipes::config::secrets::STRAY_ARGUMENT;
-use crate::recipes::{barrier, config, history, queue, resource, schedule, session};
+use crate::recipes::{barrier, config, history, queue, resource, schedule, session, unlock};
 use crate::show::Printer;
 use crate::stdout::write;
 use crate::tls_advice;
@@ -35,18 +35,12 @@ const API_VERSION: &str = "3.5";
 /// The number of worker threads. Only the `check` command needs more than one.
 const THREADS: usize = 2;
 
-/// Returns `true` if `word` is the name of a client command.
-#[must_use]
-pub fn is_command(word: &str) -> bool {
-    commands("quorate").find_subcommand(word).is_some()
-}
-
 /// Runs the CLI and returns its exit code. The first argument is the name of the binary, which is
-/// used in messages.
-pub fn main(arguments: Vec<OsString>, snapshot_sink: SnapshotSink) -> ExitCode {
+/// used in messages, and `all` is the tree that [`commands`] returns for that name.
+pub fn main(all: clap::Command, arguments: Vec<OsString>, snapshot_sink: SnapshotSink) -> ExitCode {
     let name = arguments.first().cloned().unwrap_or_default();
     let name = name.to_string_lossy();
-    let done = parse(&name, arguments).and_then(|ctl| {
+    let done = parse(&name, all, arguments).and_then(|ctl| {
         let passes_on = ctl.passes_on_exit_code();
         execute(&name, ctl, snapshot_sink).map_err(|exit| {
             if passes_on {
@@ -70,23 +64,23 @@ pub fn main(arguments: Vec<OsString>, snapshot_sink: SnapshotSink) -> ExitCode {
     }
 }
 
-fn parse(name: &str, arguments: Vec<OsString>) -> Result<Ctl, Exit> {
+fn parse(name: &str, all: clap::Command, arguments: Vec<OsString>) -> Result<Ctl, Exit> {
     let has_secret = arguments.iter().any(|argument| argument == "--secret");
+    let arguments = with_command_first(&all, arguments);
     let rejected = |error: clap::Error| match error.kind() {
-        ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
-            // If stdout is closed, nobody is reading the help anyway.
-            let _ = error.print();
-            Exit::default()
+        ErrorKind::DisplayHelp => {
+            // The help comes from an unaltered tree, where boolean flags don't take a value.
+            let unaltered = commands(name)
+                .bin_name(name)
+                .try_get_matches_from(&arguments);
+            print_help(&unaltered.err().unwrap_or(error))
         }
+        ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => print_help(&error),
         _ if has_secret && quotes_stray_argument(&error) => Exit::bad_args(STRAY_ARGUMENT),
         _ if name == ETCDCTL => Exit::failed(error_message(&error, name)),
         _ => Exit::bad_args(error_message(&error, name)),
     };
-    let matches = parsed(
-        &commands(name).bin_name(name),
-        with_command_first(arguments),
-    )
-    .map_err(rejected)?;
+    let matches = parsed(all.bin_name(name), &arguments).map_err(rejected)?;
     connect::check_tls_flags(&matches)?;
     let mut ctl = Ctl::from_matches(&matches).map_err(|error| Exit::failed(error.to_string()))?;
     if connect::token_file_overrides_user(&matches) {
@@ -103,6 +97,12 @@ fn parse(name: &str, arguments: Vec<OsString>) -> Result<Ctl, Exit> {
         connect::default_to_https(&mut ctl.global, &matches);
     }
     Ok(ctl)
+}
+
+fn print_help(help: &clap::Error) -> Exit {
+    // If stdout is closed, nobody is reading the help anyway.
+    let _ = help.print();
+    Exit::default()
 }
 
 /// Returns whether the error quotes a word that's neither a long flag nor a flag's value.
@@ -198,6 +198,7 @@ fn execute(name: &str, ctl: Ctl, snapshot_sink: SnapshotSink) -> Result<(), Exit
             Context {
                 config: config.clone(),
                 dial_timeout: global.dial_timeout,
+                endpoints_in_order: name != ETCDCTL && connect::endpoints_in_order()?,
                 out,
                 namespace,
                 claim_flags,
@@ -274,12 +275,16 @@ pub(crate) async fn dispatch(context: Context, command: Command) -> Result<(), E
             recovery::raise_revision(context, yes).await
         }
         Command::Recipe(Recipe::List { kinds }) => resource::list(context, &kinds).await,
-        Command::Recipe(Recipe::Unlock { name, reason }) => {
-            resource::unlock(context, &name, reason.as_deref()).await
-        }
-        Command::Recipe(Recipe::History { kind, name, at }) => {
-            history::run(context, &kind, &name, at.as_deref()).await
-        }
+        Command::Recipe(Recipe::Unlock(flags)) => unlock::run(context, &flags).await,
+        Command::Recipe(Recipe::History {
+            kind,
+            name,
+            holder,
+            at,
+        }) => match (kind, name) {
+            (Some(kind), Some(name)) => history::run(context, &kind, &name, at.as_deref()).await,
+            (kind, _) => history::list_losses(context, kind.as_deref(), holder.as_deref()).await,
+        },
         Command::Recipe(Recipe::Barrier(task)) => barrier::barrier(context, &task).await,
         Command::Recipe(Recipe::Config(task)) => config::run(context, &task).await,
         Command::Recipe(Recipe::Queue(task)) => queue::run(context, &task).await,

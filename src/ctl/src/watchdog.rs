@@ -4,17 +4,20 @@
 //! frozen, it can't terminate the program, so the watchdog does that instead. Otherwise, the
 //! program would keep running alongside the next lock holder.
 //!
-//! The watchdog is this same binary, started with a special argument. It doesn't connect to the
-//! cluster, and takes its orders from `child_process.rs`. It does three things to stay in control
-//! of the program:
+//! The watchdog is this same binary, started with a special argument. It takes its orders from
+//! `child_process.rs`, and does three things to stay in control of the program:
 //!
 //! - It spawns the program itself, so the program is never unwatched.
 //! - It moves to its own session, so signals sent to the wrapper's job can't stop or kill it.
 //! - On Linux, it becomes a subreaper (`PR_SET_CHILD_SUBREAPER`), so processes that detach from the
 //!   program become its children.
+//!
+//! The watchdog only connects to the cluster to delete the session of a wrapper that was killed.
+//! That lets the next holder in, so it requires proof that the wrapper and all of the program's
+//! processes are gone. Without proof, the session is left to expire.
 
 use std::fs::File;
-use std::io::{self, IsTerminal};
+use std::io::{self, IsTerminal, Write, stderr};
 use std::os::fd::OwnedFd;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -22,12 +25,14 @@ use std::process::{Command, ExitCode};
 use std::time::Duration;
 
 use dial::{sleep_until_uptime, uptime};
-use rustix::process::{Pid, Signal, WaitOptions, kill_process, setsid, wait};
+use rustix::process::{Pid, Signal, WaitOptions, getppid, kill_process, setsid, wait};
 use tokio::signal::unix::{self, SignalKind};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::interrupts::Interrupts;
-use crate::process_tree::{POLL_INTERVAL, ProcessTree};
+use crate::printable;
+use crate::process_tree::{POLL_INTERVAL, ProcessTree, has_no_descendants};
+use crate::session_deletion::SessionDeletion;
 use crate::watchdog_link::{Deadline, Launch, Link, Order, Program, Report};
 
 pub(crate) const ARGUMENT: &str = "--internal-watchdog";
@@ -46,6 +51,8 @@ struct Watchdog {
     settles_at: Option<Duration>,
     /// The uptime at which to send SIGKILL, or `None` if we aren't stopping the program.
     kill_at: Option<Duration>,
+    /// Whether the wrapper's end of the link is still open.
+    has_wrapper: bool,
 }
 
 /// Runs the watchdog if this process was started as one. Call this at the start of `main`.
@@ -68,11 +75,13 @@ pub fn run_if_watchdog() -> Option<ExitCode> {
 }
 
 async fn run() -> io::Result<()> {
+    let wrapper = getppid();
     let (mut link, input) = Link::accept()?;
     let Some(Launch {
         program,
         deadline,
         grace,
+        deletion,
     }) = link.receive().await
     else {
         return Ok(());
@@ -88,15 +97,44 @@ async fn run() -> io::Result<()> {
         match spawn(&program, input) {
             Ok(pid) => {
                 link.send(Report::Started(pid.as_raw_pid())).await;
-                Watchdog::new(pid, tree, deadline)
-                    .watch(&mut link, exits, grace)
-                    .await;
+                let mut watchdog = Watchdog::new(pid, tree, deadline);
+                watchdog.watch(&mut link, exits, grace).await;
+                if cfg!(target_os = "linux")
+                    && !watchdog.has_wrapper
+                    && let Some(deletion) = deletion
+                {
+                    delete_when_all_are_gone(wrapper, deletion).await;
+                }
             }
             Err(error) => link.send(Report::Failed(describe(&program, &error))).await,
         }
     }
     link.send(Report::Finished).await;
     Ok(())
+}
+
+/// Deletes the session once the `wrapper` has exited and we have no descendants left.
+///
+/// A closed link doesn't prove the first, and [`ProcessTree::has_survivors`] doesn't prove the
+/// second, since it misses processes that belong to another user. We can't stop those, but they may
+/// exit before the session expires.
+async fn delete_when_all_are_gone(wrapper: Option<Pid>, deletion: SessionDeletion) {
+    let all_are_gone = async {
+        while !has_no_descendants() || getppid() == wrapper {
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    if timeout(deletion.ttl, all_are_gone).await.is_ok()
+        && let Err(exit) = deletion.send().await
+    {
+        // `eprintln!` would panic if whoever read our output was killed too.
+        let _ = writeln!(
+            stderr(),
+            "warning: quorate was killed, and its lock or leadership may stay held until its \
+             session expires: {}",
+            printable::lines(&exit.text.unwrap_or_default())
+        );
+    }
 }
 
 /// Spawns the program and leaves the wrapper's session.
@@ -145,13 +183,13 @@ impl Watchdog {
             deadline,
             settles_at: None,
             kill_at: None,
+            has_wrapper: true,
         }
     }
 
     /// Watches the program until we've stopped it and all of its processes are gone, or until we're
     /// ordered to detach.
-    async fn watch(mut self, link: &mut Link, mut exits: unix::Signal, grace: Duration) {
-        let mut has_wrapper = true;
+    async fn watch(&mut self, link: &mut Link, mut exits: unix::Signal, grace: Duration) {
         loop {
             self.reap(link).await;
             if self.has_settled() {
@@ -170,7 +208,7 @@ impl Watchdog {
                 // Check for orders first, so that a new deadline that has already arrived wins over
                 // the old one.
                 biased;
-                order = link.receive::<Order>(), if has_wrapper => match order {
+                order = link.receive::<Order>(), if self.has_wrapper => match order {
                     Some(Order::Forward { is_from_terminal: true, .. }) if self.shares_group() => {}
                     Some(Order::Forward { signal, .. }) => self.forward(signal),
                     Some(Order::Extend(deadline)) => self.deadline = self.deadline.max(deadline),
@@ -182,7 +220,7 @@ impl Watchdog {
                     }
                     Some(Order::Detach) => return,
                     None => {
-                        has_wrapper = false;
+                        self.has_wrapper = false;
                         self.stop(grace);
                     }
                 },

@@ -3,7 +3,7 @@
 //! The socket is the watchdog's stdin. The first byte carries the file descriptor that will become
 //! stdin for the user's program. After that, each message is a line of JSON: the CLI sends a
 //! [`Launch`] followed by [`Order`]s, and the watchdog sends back [`Report`]s. EOF means that the
-//! other side has died.
+//! other side has died or hung up.
 
 use std::ffi::{OsStr, OsString};
 use std::io::{self, IoSlice, IoSliceMut};
@@ -22,6 +22,8 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::UnixStream;
 
+use crate::session_deletion::SessionDeletion;
+
 /// The first message sent to the watchdog.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Launch {
@@ -30,6 +32,8 @@ pub(crate) struct Launch {
     /// The time between SIGTERM and SIGKILL when the watchdog decides on its own to stop the
     /// program.
     pub(crate) grace: Duration,
+    /// The session to delete if the wrapper is killed, once the program's processes are all gone.
+    pub(crate) deletion: Option<SessionDeletion>,
 }
 
 /// The user's program. We don't pass it in the watchdog's arguments, so that running `pkill -f` on

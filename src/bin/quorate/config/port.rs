@@ -18,10 +18,10 @@ pub(crate) struct PortFlags {
     /// Maximum number of concurrent HTTP/2 streams per connection. Values above 65536 are capped
     #[arg(long, env = "ETCD_MAX_CONCURRENT_STREAMS", default_value_t = u32::MAX)]
     max_concurrent_streams: u32,
-    /// Maximum number of client connections. The effective limit may be lower, depending on
-    /// available memory and the open file limit
-    #[arg(long, env = "QUORATE_MAX_CONNECTIONS", default_value_t = 65_536)]
-    max_connections: usize,
+    /// Maximum number of client connections. By default, and at most, it's as many as the member has
+    /// memory and open files for
+    #[arg(long, env = "QUORATE_MAX_CONNECTIONS")]
+    max_connections: Option<usize>,
     /// Maximum number of client connections from a single IP address. Trusted proxies are exempt.
     /// Use 0 for no limit
     #[arg(long, env = "QUORATE_MAX_CONNECTIONS_PER_ADDRESS", default_value_t = 0)]
@@ -84,7 +84,7 @@ impl PortFlags {
     /// Returns a one-sentence error that names the invalid flag and describes the problem.
     pub(super) fn options(&self, request_bytes_max: usize) -> Result<Options> {
         ensure!(
-            self.max_connections > 0,
+            self.max_connections != Some(0),
             "--max-connections must be greater than 0"
         );
         let defaults = Options::default();
@@ -105,7 +105,7 @@ impl PortFlags {
                 0 => defaults.max_concurrent_streams,
                 streams => streams,
             },
-            connections_max: self.max_connections,
+            connections_max: self.max_connections.unwrap_or(defaults.connections_max),
             connections_per_address_max: match self.max_connections_per_address {
                 0 => usize::MAX,
                 some => some,

@@ -3,6 +3,7 @@
 
 use std::ffi::OsString;
 
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use model::go_duration;
 
@@ -203,8 +204,8 @@ pub(crate) struct Lock {
         value_name = "COMMAND"
     )]
     pub(crate) exec: Vec<OsString>,
-    /// How long the lock stays held if this process is killed, such as 30s. A number without a unit
-    /// is treated as seconds
+    /// How long the lock stays held if this machine fails, such as 30s. A number without a unit is
+    /// treated as seconds
     #[arg(long, default_value = "10", value_parser = ttl_secs)]
     pub(crate) ttl: i64,
 }
@@ -228,8 +229,8 @@ pub(crate) struct Campaign {
     /// Command to run while this candidate is the leader, for a single term
     #[arg(last = true, value_name = "COMMAND", conflicts_with_all = ["raw", "listen"])]
     pub(crate) exec: Vec<OsString>,
-    /// How long it takes for the next candidate to take over if this process is killed, such as
-    /// 30s. A number without a unit is treated as seconds
+    /// How long it takes for the next candidate to take over if this machine fails, such as 30s. A
+    /// number without a unit is treated as seconds
     #[arg(
         long,
         default_value = DEFAULT_TTL,
@@ -242,6 +243,16 @@ pub(crate) struct Campaign {
     /// after losing leadership
     #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["raw", "listen"])]
     pub(crate) probe: Option<String>,
+    /// Shell command that checks whether this candidate is healthy. It must pass before the
+    /// candidate campaigns, and repeats every second during a term, which is when LOCK_TOKEN is set.
+    /// After 10s of failures, COMMAND is stopped and the leader resigns
+    #[arg(
+        long,
+        value_name = "SCRIPT",
+        value_parser = NonEmptyStringValueParser::new(),
+        conflicts_with_all = ["raw", "listen"]
+    )]
+    pub(crate) health: Option<String>,
 }
 
 #[derive(Clone, Debug, Args)]

@@ -10,7 +10,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::builder::BoolishValueParser;
-use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use model::go_duration;
@@ -41,7 +40,7 @@ pub(crate) use keys::{
 pub(crate) use positional::Positional;
 pub(crate) use recipes::{
     Apply, Config, ConfigCopy, ConfigFormat, ConfigGet, ConfigSet, Exec, Follow, Queue, Recipe,
-    Release, Schedule, Session, Take,
+    Release, Schedule, Session, Take, Unlock,
 };
 
 use keys::DEFAULT_TTL;
@@ -318,6 +317,8 @@ pub(crate) enum Command {
 
 /// Returns the command tree for a binary called `name`. For [`ETCDCTL`], the tree only has
 /// etcdctl's commands.
+///
+/// Building or cloning the tree takes longer than a request, so pass it around instead.
 #[must_use]
 pub fn commands(name: &str) -> clap::Command {
     if name == ETCDCTL {
@@ -430,15 +431,14 @@ impl Ctl {
 /// The first argument is the name of the binary, and client flags may come before the command.
 /// Returns `None` if there's no command, or if any other kind of flag comes before it.
 #[must_use]
-pub fn command_at(arguments: &[OsString]) -> Option<usize> {
-    let all = commands(&arguments.first()?.to_string_lossy());
+pub fn command_at(all: &clap::Command, arguments: &[OsString]) -> Option<usize> {
     let mut at = 1;
     loop {
         let argument = arguments.get(at)?.to_string_lossy();
         let Some(flag) = argument.strip_prefix('-') else {
             return Some(at);
         };
-        at += if !matches!(flag, "h" | "-help") && has_next(&all, flag)? {
+        at += if !matches!(flag, "h" | "-help") && has_next(all, flag)? {
             2
         } else {
             1
@@ -474,15 +474,18 @@ fn has_next(command: &clap::Command, flag: &str) -> Option<bool> {
 
 /// If any flags come before the command, moves them to just after it. clap only accepts a command's
 /// flags after the command.
-pub(crate) fn with_command_first(mut arguments: Vec<OsString>) -> Vec<OsString> {
-    let Some(begin) = command_at(&arguments) else {
+pub(crate) fn with_command_first(
+    all: &clap::Command,
+    mut arguments: Vec<OsString>,
+) -> Vec<OsString> {
+    let Some(begin) = command_at(all, &arguments) else {
         return arguments;
     };
     let mut end = begin;
-    let mut command = commands(&arguments[0].to_string_lossy());
+    let mut command = all;
     while let Some(next) = arguments
         .get(end)
-        .and_then(|word| subcommand(&command, word.to_str()?))
+        .and_then(|word| subcommand(command, word.to_str()?))
     {
         (end, command) = (end + 1, next);
     }
@@ -491,30 +494,20 @@ pub(crate) fn with_command_first(mut arguments: Vec<OsString>) -> Vec<OsString> 
 }
 
 /// Finds a subcommand by its name or an unambiguous prefix.
-fn subcommand(command: &clap::Command, word: &str) -> Option<clap::Command> {
+fn subcommand<'a>(command: &'a clap::Command, word: &str) -> Option<&'a clap::Command> {
     let mut begun = command
         .get_subcommands()
         .filter(|subcommand| subcommand.get_name().starts_with(word));
     let by_name = command.find_subcommand(word);
-    by_name
-        .or_else(|| begun.next().filter(|_| begun.next().is_none()))
-        .cloned()
+    by_name.or_else(|| begun.next().filter(|_| begun.next().is_none()))
 }
 
 /// Parses `arguments`, allowing boolean flags to take a value.
 pub(crate) fn parsed(
-    command: &clap::Command,
-    arguments: Vec<OsString>,
+    command: clap::Command,
+    arguments: &[OsString],
 ) -> Result<ArgMatches, clap::Error> {
-    let parsed = with_values(command.clone()).try_get_matches_from(&arguments);
-    parsed.map_err(|error| match error.kind() {
-        ErrorKind::DisplayHelp => command
-            .clone()
-            .try_get_matches_from(arguments)
-            .err()
-            .unwrap_or(error),
-        _ => error,
-    })
+    with_values(command).try_get_matches_from(arguments)
 }
 
 /// Lets the boolean flags of `command` and all of its subcommands take a value, as in

@@ -79,40 +79,47 @@ pub(crate) enum Recipe {
         #[arg(short, long)]
         yes: bool,
     },
-    /// List locks, elections, queues, and other resources in a namespace
+    /// List a namespace's resources, or one lock's holder and queue
+    ///
+    /// To see who holds one lock and who is waiting for it, put its name after the kind, as in
+    /// "list locks my-job". This works for locks, rw-locks, semaphores, and elections. If the name
+    /// could be mistaken for a kind, join the two with a slash, as in "list locks/sessions".
     #[command(after_help = EXIT_CODES)]
     List {
-        /// Kinds of resources to list, such as locks, elections, or sessions [default: all]
+        /// Kinds of resources to list, such as locks, elections, or sessions, or one kind followed
+        /// by a name [default: all kinds]
         #[arg(value_name = "KIND")]
         kinds: Vec<String>,
     },
-    /// Force-release a lock held by another client
+    /// Force-release a lock, or remove an election's leader
     ///
-    /// The next client in line acquires the lock immediately, possibly before the previous holder
-    /// notices that it has lost it.
+    /// The next client in line takes over immediately, possibly before the previous holder or
+    /// leader notices.
     #[command(after_help = EXIT_CODES)]
-    Unlock {
-        /// Lock name. Read-write locks and semaphores aren't supported
-        name: String,
-        /// Why you're breaking the lock. Recorded in the lock's history, the cluster leader's log,
-        /// and the holder's session events
-        #[arg(long, value_name = "TEXT")]
-        reason: Option<String>,
-    },
-    /// Show who recently held a lock or led an election
+    Unlock(Unlock),
+    /// List lost locks, or a lock's or election's recent holders
     ///
-    /// Each entry also shows how the lock or leadership was released or lost. Members lose their
-    /// history when they restart, so this command merges the history from all endpoints.
+    /// Without a name, this lists the namespace's lost locks and leaderships, newest first. With a
+    /// name, it lists the recent holders or leaders and how each one released or lost it. Members
+    /// save losses, but forget the other entries when they restart.
     #[command(after_help = EXIT_CODES)]
     History {
-        /// Kind of resource
+        /// Kind of resource. Without a name, `lock` includes read-write locks and semaphores
         #[arg(value_parser = ["lock", "election"])]
-        kind: String,
+        kind: Option<String>,
         /// Lock or election name
-        name: String,
+        name: Option<String>,
+        /// Only list the losses of sessions that have this name, ID, or owner
+        #[arg(long, conflicts_with = "name")]
+        holder: Option<String>,
         /// Only show holders or leaders that started at or before this time, such as
         /// 2026-12-18T03:00:00Z
-        #[arg(long, value_name = "TIME")]
+        #[arg(
+            long,
+            value_name = "TIME",
+            requires = "name",
+            conflicts_with = "holder"
+        )]
         at: Option<String>,
     },
     /// Wait for a set of jobs to finish, or keep workers in step
@@ -143,6 +150,19 @@ pub(crate) enum Recipe {
     /// Manage a namespace's quotas and rate limits
     #[command(subcommand, after_help = EXIT_CODES)]
     Quota(super::Quota),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Unlock {
+    /// Lock or election name. Read-write locks and semaphores aren't supported
+    pub(crate) name: String,
+    /// Treat NAME as an election, and remove its leader
+    #[arg(long)]
+    pub(crate) election: bool,
+    /// Why you're forcing the release. Recorded in the lock's or election's history, the cluster
+    /// leader's log, and the holder's session events
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) reason: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]

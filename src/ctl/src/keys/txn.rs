@@ -99,8 +99,8 @@ fn op(context: &Context, input: &[u8]) -> Result<RequestOp, Exit> {
         )));
     }
     let op = parsed(
-        &Op::augment_subcommands(clap::Command::new("txn").no_binary_name(true)),
-        words,
+        Op::augment_subcommands(clap::Command::new("txn").no_binary_name(true)),
+        &words,
     );
     match op
         .and_then(|op| Op::from_arg_matches(&op))

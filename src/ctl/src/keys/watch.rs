@@ -117,7 +117,7 @@ async fn interactive(context: &Context, environment: &[OsString]) -> Result<(), 
         match words[0].as_bytes() {
             b"progress" => progress.notify_waiters(),
             b"watch" => {
-                let flags = parsed(&Watch::augment_args(clap::Command::new("watch")), words);
+                let flags = parsed(Watch::augment_args(clap::Command::new("watch")), &words);
                 let flags = match flags.and_then(|flags| Watch::from_arg_matches(&flags)) {
                     Ok(flags) => flags,
                     Err(error) => {

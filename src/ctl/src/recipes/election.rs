@@ -1,14 +1,19 @@
 //! Implements `elect` within a namespace. The version for etcdctl and `--raw` is in `keys/lock.rs`.
 
+use std::time::{Duration, Instant};
+
 use futures::TryStreamExt;
+use tokio::sync::watch;
 
 use crate::child_process::Leftovers;
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::Campaign;
+use crate::recipes::leader_health::LeaderHealth;
 use crate::recipes::lock::{Claims, Hold, check_connection, clean_up, connect, show_claim};
 use crate::recipes::probe::Probe;
 use crate::recipes::rest::escaped;
+use crate::recipes::role::Role;
 
 /// Campaigns in an election and leads for as long as the user's command runs. If there's no
 /// command, leads until a signal arrives.
@@ -18,10 +23,10 @@ pub(crate) async fn campaign(
     value: &[u8],
     flags: &Campaign,
 ) -> Result<(), Exit> {
-    let probe = match &flags.probe {
-        Some(address) => Probe::listen(address).await?,
-        None => Probe::default(),
-    };
+    let (role, current) = watch::channel(Role::Standby);
+    if let Some(address) = &flags.probe {
+        Probe(current.clone()).listen(address).await?;
+    }
     let client = connect(context, flags.ttl).await?;
     let claims = Claims {
         client: &client,
@@ -33,16 +38,30 @@ pub(crate) async fn campaign(
         flags.ttl,
         &flags.exec,
         Leftovers::End,
-        probe,
+        role,
     )?;
+    let mut began = Instant::now();
+    let mut election = client.election(name);
+    if let Some(script) = flags.health.clone() {
+        let health = LeaderHealth {
+            script,
+            has_command: !flags.exec.is_empty(),
+            role: current,
+            ttl: Duration::from_secs(flags.ttl.unsigned_abs()),
+        };
+        let wait = context.claim_flags.wait.unwrap_or(Duration::MAX);
+        tokio::select! {
+            result = health.until_pass(wait) => result?,
+            result = hold.interrupted() => return result,
+        }
+        election = election.health(move || health.clone().check());
+    }
     let campaigns_again = flags.probe.is_some() && flags.exec.is_empty();
     let result = loop {
-        match hold
-            .once(|| client.election(name).campaign(value), value)
-            .await
-        {
+        match hold.once(|| election.campaign(value), value, began).await {
             Err(exit) if exit.is_loss && campaigns_again => {
                 eprintln!("{}; campaigning again", exit.text.unwrap_or_default());
+                began = Instant::now();
             }
             result => break result,
         }

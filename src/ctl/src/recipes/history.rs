@@ -1,7 +1,9 @@
 //! Implements the `history` command.
 //!
-//! A member only knows about the holds that ended while it was running, so we merge the histories
-//! from all of the endpoints.
+//! Members merge their records of losses, but each only knows about the other holds that ended
+//! while it was running, so we merge the histories from all of the endpoints.
+
+mod losses;
 
 use std::collections::BTreeMap;
 
@@ -16,6 +18,8 @@ use crate::exit::Exit;
 use crate::printable;
 use crate::recipes::rest::{escaped, explain_empty, list_item, parse};
 use crate::show::{Show, Style, Table};
+
+pub(crate) use losses::list_losses;
 
 const COLUMNS: [&str; 9] = [
     "token", "name", "owner", "session", "since", "until", "cause", "by", "reason",

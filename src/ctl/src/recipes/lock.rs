@@ -14,6 +14,7 @@ use client::{Acquire, Error, Held, Method, Quorate};
 use etcd_client::pb::{KeyValue, RangeResponse};
 use rustix::process::Signal;
 use serde::Deserialize;
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use crate::child_process::{ChildProcess, Expiry, Leftovers};
@@ -21,8 +22,9 @@ use crate::context::{Context, build};
 use crate::exit::{Exit, held_by};
 use crate::interrupts::Interrupts;
 use crate::namespace::{Namespace, namespace_flag};
-use crate::recipes::probe::Probe;
 use crate::recipes::rest::{escaped, parse, send};
+use crate::recipes::role::{Role, variables};
+use crate::session_deletion::SessionDeletion;
 use crate::watchdog_link::Program;
 
 /// How long cleanup may delay our exit after a claim is lost. When the client's deadline passes,
@@ -56,9 +58,9 @@ pub(crate) async fn lock(
         ttl_secs,
         command,
         leftovers,
-        Probe::default(),
+        watch::Sender::default(),
     )?;
-    let result = hold.once(|| client.lock(name), b"").await;
+    let result = hold.once(|| client.lock(name), b"", Instant::now()).await;
     clean_up(&result, command, hold.close()).await;
     result.map_err(|exit| hold.with_history_hint(exit, "lock", name))
 }
@@ -181,7 +183,7 @@ pub(super) struct Hold<'a> {
     ttl: Duration,
     command: &'a [OsString],
     leftovers: Leftovers,
-    probe: Probe,
+    role: watch::Sender<Role>,
     interrupts: Interrupts,
     /// The claim's namespace. If the namespace comes from the access token, we don't learn it until
     /// we hold the claim.
@@ -195,7 +197,7 @@ impl<'a> Hold<'a> {
         ttl_secs: i64,
         command: &'a [OsString],
         leftovers: Leftovers,
-        probe: Probe,
+        role: watch::Sender<Role>,
     ) -> Result<Self, Exit> {
         Ok(Self {
             context,
@@ -203,7 +205,7 @@ impl<'a> Hold<'a> {
             ttl: Duration::from_secs(ttl_secs.unsigned_abs()),
             command,
             leftovers,
-            probe,
+            role,
             interrupts: Interrupts::watch()?,
             namespace: context
                 .namespace
@@ -214,30 +216,28 @@ impl<'a> Hold<'a> {
     }
 
     /// Acquires the lock or leadership, and holds it while the command runs or, without a command,
-    /// until a signal arrives.
+    /// until a signal arrives. `--wait` counts from `began`.
     pub(super) async fn once(
         &mut self,
         acquire: impl Fn() -> Acquire,
         value: &[u8],
+        began: Instant,
     ) -> Result<(), Exit> {
         let held = tokio::select! {
-            held = wait(self.context, acquire) => held?,
-            signal = self.interrupts.next() => {
-                if self.command.is_empty() {
-                    return Err(Exit::failed("context canceled"));
-                }
-                return ended_by(signal);
-            }
+            held = wait(self.context, acquire, began) => held?,
+            result = self.interrupted() => return result,
         };
         self.namespace = model::namespace_of(held.key().as_bytes())
             .map(|(name, _)| String::from_utf8_lossy(name).into_owned());
-        self.probe.announce(held.grant());
+        self.role.send_replace(Role::Holder(held.grant()));
         let mut result = match self.command.split_first() {
             Some((program, arguments)) => self.run(Program::new(program, arguments), &held).await,
             None => self.idle(value, &held).await,
         };
-        self.probe.withdraw();
-        if !self.command.is_empty() {
+        if self.command.is_empty() {
+            self.role.send_replace(Role::Standby);
+        } else {
+            self.role.send_replace(Role::Leaving(Instant::now()));
             result = unless_lost(result, self.claims.is_held(&held), held.expires_in()).await;
         }
         if held.check().is_ok() {
@@ -245,6 +245,15 @@ impl<'a> Hold<'a> {
             let _ = held.release().await;
         }
         result
+    }
+
+    /// Waits for a signal, and returns the result for a wrapper that hadn't acquired its claim yet.
+    pub(super) async fn interrupted(&mut self) -> Result<(), Exit> {
+        let signal = self.interrupts.next().await;
+        if self.command.is_empty() {
+            return Err(Exit::failed("context canceled"));
+        }
+        ended_by(signal)
     }
 
     /// Closes the session. A signal cuts this short, even one that arrived earlier, while we were
@@ -287,25 +296,27 @@ impl<'a> Hold<'a> {
 
     /// Runs the user's command and forwards signals to it. If the claim is lost, stops the command
     /// before the session expires.
-    async fn run(&mut self, program: Program, held: &Held) -> Result<(), Exit> {
-        let token = held.token().to_string();
-        let program = program
-            .env("ETCD_LOCK_KEY", held.key())
-            .env("ETCD_LOCK_REV", &token)
-            .env("LOCK_TOKEN", &token);
+    async fn run(&mut self, mut program: Program, held: &Held) -> Result<(), Exit> {
         let grant = held.grant();
+        for (name, value) in variables(Some(&grant)) {
+            program = program.env(name, value);
+        }
         let expiry = Expiry {
             ttl: self.ttl,
             remaining: Box::new(move || grant.expires_in()),
         };
+        let namespace = self.namespace.clone();
+        let deletion =
+            SessionDeletion::new(self.context, namespace, held.session_id(), self.ttl).await;
         let mut running = ChildProcess::prepare(stdin(), Some(expiry), self.leftovers)?;
+        running.deletion = Some(deletion);
         if let Some(interrupt) = self.interrupts.take_pending() {
             return ended_by(interrupt.signal);
         }
         running.start(program).await;
         let loss = tokio::select! {
             biased;
-            never = self.withdraw_at_shutdown() => match never {},
+            never = self.leave_at_shutdown() => match never {},
             ended = running.wait() => return match (ended, held.check()) {
                 (Err(exit), _) if exit.is_ctrl_c => Err(exit),
                 // The watchdog may have noticed a missed deadline too, but only the client knows
@@ -315,16 +326,17 @@ impl<'a> Hold<'a> {
             },
             loss = held.lost() => loss,
         };
+        self.role.send_replace(Role::Leaving(Instant::now()));
         running.stop(held.expires_in()).await;
         Err(loss.into())
     }
 
-    /// Withdraws the leader probe when a signal arrives, to keep new requests away from a command
-    /// that's shutting down. SIGHUP doesn't count, since it often just means "reload".
-    async fn withdraw_at_shutdown(&mut self) -> Infallible {
+    /// Changes our role when a signal arrives, to keep new requests and health checks away from a
+    /// command that's shutting down. SIGHUP doesn't count, since it often just means "reload".
+    async fn leave_at_shutdown(&mut self) -> Infallible {
         loop {
             if self.interrupts.next().await != Signal::HUP {
-                self.probe.withdraw();
+                self.role.send_replace(Role::Leaving(Instant::now()));
             }
         }
     }
@@ -338,8 +350,11 @@ pub(super) fn ended_by(signal: Signal) -> Result<(), Exit> {
 
 /// Waits to acquire the lock or leadership. Slow members get the full command timeout to respond,
 /// even if `--wait` is shorter.
-async fn wait(context: &Context, acquire: impl Fn() -> Acquire) -> Result<Held, Error> {
-    let began = Instant::now();
+async fn wait(
+    context: &Context,
+    acquire: impl Fn() -> Acquire,
+    began: Instant,
+) -> Result<Held, Error> {
     let limit = context.claim_flags.wait.unwrap_or(Duration::MAX);
     let awaits_token = |status: u16| {
         let flags = &context.claim_flags;
@@ -353,7 +368,7 @@ async fn wait(context: &Context, acquire: impl Fn() -> Acquire) -> Result<Held, 
             Err(Error::LockHeld(holder)) => {
                 eprintln!("waiting: currently {}", held_by(holder.as_deref()))
             }
-            Err(Error::Unavailable { .. }) => {}
+            Err(Error::Unavailable { .. } | Error::WaitTimeout(_)) => {}
             Err(Error::Problem(problem)) if awaits_token(problem.status) => {}
             result => return result,
         }

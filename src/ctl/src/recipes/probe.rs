@@ -6,7 +6,6 @@ use std::convert::Infallible;
 use std::future::ready;
 use std::time::Duration;
 
-use client::Grant;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -19,6 +18,7 @@ use tokio::task::{JoinHandle, yield_now};
 use tokio::time::{sleep, timeout};
 
 use crate::exit::Exit;
+use crate::recipes::role::Role;
 
 /// Limits open connections so that we always have file descriptors left for keepalives. At the
 /// limit, we evict the oldest connection, so idle connections can't hold up a health check.
@@ -29,13 +29,12 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// The leadership state that the endpoint reports. A default `Probe` doesn't listen for requests.
-#[derive(Clone, Default)]
-pub(super) struct Probe(watch::Sender<Option<Grant>>);
+#[derive(Clone)]
+pub(super) struct Probe(pub(super) watch::Receiver<Role>);
 
 impl Probe {
     /// Starts serving `/leader` on `address` for as long as the process runs.
-    pub(super) async fn listen(address: &str) -> Result<Self, Exit> {
+    pub(super) async fn listen(self, address: &str) -> Result<(), Exit> {
         if address.starts_with(':') {
             return Err(Exit::bad_args(format!(
                 "--probe must include a host; use 127.0.0.1{address}, or 0.0.0.0{address} to \
@@ -49,17 +48,8 @@ impl Probe {
         };
         let (listener, bound) = listen_tcp(address).await.map_err(failed)?;
         eprintln!("serving http://{bound}/leader");
-        let probe = Self::default();
-        tokio::spawn(probe.clone().accept(listener));
-        Ok(probe)
-    }
-
-    pub(super) fn announce(&self, grant: Grant) {
-        self.0.send_replace(Some(grant));
-    }
-
-    pub(super) fn withdraw(&self) {
-        self.0.send_replace(None);
+        tokio::spawn(self.accept(listener));
+        Ok(())
     }
 
     async fn accept(self, listener: TcpListener) {
@@ -96,14 +86,11 @@ impl Probe {
 
     /// Responds to a request for `path`. Any HTTP method is allowed, since HAProxy sends `OPTIONS`
     /// by default.
-    ///
-    /// We check the grant's deadline on every request, so the answer is correct even if this
-    /// process has just resumed from a pause.
     fn respond(&self, path: &str) -> Response<String> {
-        let (status, text) = match &*self.0.borrow() {
+        let (status, text) = match self.0.borrow().grant() {
             _ if path != "/leader" => (StatusCode::NOT_FOUND, "not found; try /leader".to_owned()),
-            Some(grant) if grant.check().is_ok() => (StatusCode::OK, grant.token().to_string()),
-            Some(_) | None => (StatusCode::SERVICE_UNAVAILABLE, "not the leader".to_owned()),
+            Some(grant) => (StatusCode::OK, grant.token().to_string()),
+            None => (StatusCode::SERVICE_UNAVAILABLE, "not the leader".to_owned()),
         };
         let mut response = Response::new(text + "\n");
         *response.status_mut() = status;

@@ -1,16 +1,13 @@
-//! Implements the `list` command, which shows the resources in a namespace, and the `unlock`
-//! command, which breaks another client's lock.
+//! Implements the `list` command, which shows the resources in a namespace.
 
-use client::Method;
-use rest_model::{FoundResource, Holder, Lock};
+use rest_model::{FoundResource, Holder};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use crate::context::Context;
 use crate::exit::Exit;
-use crate::recipes::rest::{
-    self, cell, escaped, get, list_item, parse, plain, request, show, show_each, summary,
-};
+use crate::recipes::rest::{self, cell, escaped, list_item, parse, plain, show_each, summary};
+use crate::recipes::wait_queue;
 use crate::show::{Format, Table};
 use crate::stdout::write;
 
@@ -40,6 +37,9 @@ struct Progress {
 }
 
 pub(crate) async fn list(context: &Context, kinds: &[String]) -> Result<(), Exit> {
+    if let Some((kind, name)) = wait_queue::named(kinds) {
+        return wait_queue::show(context, kind, name).await;
+    }
     let query = if kinds.is_empty() {
         String::new()
     } else {
@@ -56,36 +56,6 @@ pub(crate) async fn list(context: &Context, kinds: &[String]) -> Result<(), Exit
     show_each(context, resources, line)
 }
 
-/// Breaks the claim that holds the lock and prints who the holder was.
-pub(crate) async fn unlock(
-    context: &Context,
-    name: &str,
-    reason: Option<&str>,
-) -> Result<(), Exit> {
-    let lock = format!("locks/{}", escaped(name));
-    let Some(json) = get::<Lock<Value>>(context, &lock).await?.holder else {
-        let namespace = rest::effective_namespace(context).await?;
-        return Err(Exit::absent(format!(
-            "lock {name:?} is not held; if it's in another namespace, use --ns. To break a claim \
-             on a read-write lock or semaphore, send DELETE \
-             /v1/ns/{}/KIND/NAME/claims/ID?force=true",
-            namespace.name()
-        )));
-    };
-    let holder: Holder = parse(&json)?;
-    let reason = reason
-        .map(|reason| format!("&reason={}", escaped(reason)))
-        .unwrap_or_default();
-    let claim = format!("{lock}/claims/{}?force=true{reason}", escaped(&holder.id));
-    // Match on the fencing token so that we don't break a newer claim that reuses the same ID.
-    let token = format!("\"{}\"", holder.token);
-    let release = request(context, Method::DELETE, &claim)?.header("if-match", &token);
-    rest::send_with_key(release).await?;
-    show(context, json, |holder| {
-        format!("lock released; previous holder: {}\n", summary(holder))
-    })
-}
-
 /// Formats a resource's kind, name, and state.
 pub(crate) fn line(resource: &FoundResource) -> String {
     let state = barrier_state(resource).unwrap_or_else(|| summary(&resource.state.clone().into()));
@@ -96,15 +66,11 @@ pub(crate) fn line(resource: &FoundResource) -> String {
 
 /// Lays out `resources` with a column for each of the holder's fields.
 pub(crate) fn table(resources: &[FoundResource]) -> Table {
-    let rows: Vec<_> = resources.iter().map(row).collect();
-    let used: Vec<usize> = (0..COLUMNS.len())
-        .filter(|column| rows.iter().any(|row| !row[*column].is_empty()))
-        .collect();
-    let cells = |row: &[String]| used.iter().map(|column| row[*column].clone()).collect();
     Table {
-        head: used.iter().map(|column| COLUMNS[*column]).collect(),
-        rows: rows.iter().map(|row| cells(row)).collect(),
+        head: COLUMNS.into(),
+        rows: resources.iter().map(|found| row(found).into()).collect(),
     }
+    .without_empty_columns()
 }
 
 fn row(resource: &FoundResource) -> [String; COLUMNS.len()] {

@@ -121,20 +121,24 @@ pub(crate) fn parse<T: DeserializeOwned>(json: &Value) -> Result<T, Exit> {
 /// Formats a value on a single line, omitting any object fields that are empty.
 pub(crate) fn summary(value: &Value) -> String {
     let is_empty = |value: &Value| value.is_null() || value.as_object().is_some_and(Map::is_empty);
-    let field = |(name, value): (&String, &Value)| match value {
-        Value::Object(_) => format!("{name} ({})", summary(value)),
-        Value::String(text) => format!("{name} {}", list_item(text)),
-        value => format!("{name} {value}"),
-    };
     match value {
         Value::Null => String::new(),
         Value::Object(fields) => fields
             .iter()
             .filter(|(_, value)| !is_empty(value))
-            .map(field)
+            .map(|(name, value)| field(name, value))
             .collect::<Vec<_>>()
             .join(", "),
         value => plain(value),
+    }
+}
+
+/// Formats a field's name and value as part of a line.
+pub(crate) fn field(name: &str, value: &Value) -> String {
+    match value {
+        Value::Object(_) => format!("{name} ({})", summary(value)),
+        Value::String(text) => format!("{name} {}", list_item(text)),
+        value => format!("{name} {value}"),
     }
 }
 
@@ -214,19 +218,27 @@ pub(crate) async fn list<T: DeserializeOwned>(
     path: &str,
 ) -> Result<Vec<T>, Exit> {
     let mut all = Vec::new();
+    for page in pages(context, path).await? {
+        all.extend(parse::<Listing<T>>(&page)?.items);
+    }
+    Ok(all)
+}
+
+/// Fetches every page of a document. `path` may already include a query string.
+pub(crate) async fn pages(context: &Context, path: &str) -> Result<Vec<Value>, Exit> {
+    let mut all = Vec::new();
     let first = format!(
         "{path}{}limit=1000",
         if path.contains('?') { '&' } else { '?' }
     );
-    let mut path = first.clone();
-    loop {
-        let page: Listing<T> = get(context, &path).await?;
-        all.extend(page.items);
-        let Some(token) = page.next_page_token else {
-            return Ok(all);
-        };
-        path = format!("{first}&page_token={token}");
+    let mut next = Some(first.clone());
+    while let Some(path) = next {
+        let page = call(context, Method::GET, &path, None).await?;
+        let token = page["next_page_token"].as_str();
+        next = token.map(|token| format!("{first}&page_token={token}"));
+        all.push(page);
     }
+    Ok(all)
 }
 
 /// Returns the namespace that the member actually uses for our requests, which may come from the

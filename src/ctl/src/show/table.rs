@@ -17,6 +17,17 @@ pub(crate) struct Table {
 }
 
 impl Table {
+    pub(crate) fn without_empty_columns(self) -> Self {
+        let used: Vec<usize> = (0..self.head.len())
+            .filter(|column| self.rows.iter().any(|row| !row[*column].is_empty()))
+            .collect();
+        let cells = |row: &Vec<String>| used.iter().map(|column| row[*column].clone()).collect();
+        Self {
+            head: used.iter().map(|column| self.head[*column]).collect(),
+            rows: self.rows.iter().map(cells).collect(),
+        }
+    }
+
     /// Formats just the rows, with commas between cells, for the simple format.
     pub(crate) fn lines(&self) -> String {
         self.rows

@@ -26,11 +26,11 @@ async fn srv_discovery_finds_endpoints_and_can_skip_insecure_ones() {
     ]);
     let resolver = Resolver::at(server.await);
     let flags = |words: &str| {
-        let words = format!("etcdctl get k {words}")
+        let words: Vec<_> = format!("etcdctl get k {words}")
             .split(' ')
             .map(Into::into)
             .collect();
-        Ctl::from_matches(&parsed(&commands("etcdctl"), words).unwrap()).unwrap()
+        Ctl::from_matches(&parsed(commands("etcdctl"), &words).unwrap()).unwrap()
     };
     let found = async |words: &str| {
         endpoints(&flags(words).global, &resolver)

@@ -168,7 +168,9 @@ fn table_keeps_a_very_wide_cell_whole() {
 #[test]
 fn flags_may_precede_command() {
     let ordered = |line: &str| {
-        with_command_first(line.split(' ').map(OsString::from).collect()).join(OsStr::new(" "))
+        let arguments: Vec<_> = line.split(' ').map(OsString::from).collect();
+        let all = commands(arguments[0].to_str().unwrap());
+        with_command_first(&all, arguments).join(OsStr::new(" "))
     };
     assert_eq!(
         ordered("etcdctl --consistency=s get a"),
@@ -308,8 +310,8 @@ fn auth_token_flag_conflicts_with_user_flag_and_is_not_sent_to_mirror() {
 fn any_credential_makes_bare_remote_endpoint_use_https() {
     let endpoints = |command: &str| {
         let line = format!("quorate {command} --endpoints n1:1,localhost:1,http://n2:1");
-        let arguments = line.split(' ').map(OsString::from).collect();
-        let matches = parsed(&commands("quorate"), arguments).unwrap();
+        let arguments: Vec<_> = line.split(' ').map(OsString::from).collect();
+        let matches = parsed(commands("quorate"), &arguments).unwrap();
         let mut global = Ctl::from_matches(&matches).unwrap().global;
         connect::default_to_https(&mut global, &matches);
         global.endpoints.join(",")
@@ -329,7 +331,7 @@ fn any_credential_makes_bare_remote_endpoint_use_https() {
 fn ctl(line: &str) -> Ctl {
     let arguments: Vec<_> = line.split(' ').map(OsString::from).collect();
     let all = commands(arguments[0].to_str().unwrap());
-    Ctl::from_matches(&parsed(&all, arguments).expect(line)).expect(line)
+    Ctl::from_matches(&parsed(all, &arguments).expect(line)).expect(line)
 }
 
 #[test]

@@ -22,9 +22,9 @@ use crate::namespace::Namespace;
 use crate::recipes::config::diff::changes;
 use crate::recipes::config::rollout;
 use crate::recipes::config::typed_value;
-use crate::recipes::config::{client_line, releases, script};
-use crate::recipes::resource;
+use crate::recipes::config::{client_line, releases};
 use crate::recipes::rest::{Document, call, parse};
+use crate::recipes::{resource, script, wait_queue};
 use crate::run::dispatch;
 use crate::show::{Printer, Show};
 
@@ -32,6 +32,7 @@ fn context(config: &Config, namespace: Option<Namespace>) -> Context {
     Context {
         config: config.clone(),
         dial_timeout: None,
+        endpoints_in_order: false,
         out: Printer::new("simple", false).unwrap(),
         namespace,
         claim_flags: ClaimFlags::default(),
@@ -133,6 +134,34 @@ async fn proxy_page_is_neither_success_nor_a_missing_resource() {
     ] {
         assert_eq!(run(&proxy_page(status), line).await, Err(1), "{line}");
     }
+}
+
+#[test]
+fn list_tells_a_name_from_a_second_kind() {
+    for (line, expected) in [
+        ("locks job", Some(("locks", "job"))),
+        ("rw-locks a/b", Some(("rw-locks", "a/b"))),
+        ("elections/a/b", Some(("elections", "a/b"))),
+        ("locks/sessions", Some(("locks", "sessions"))),
+        ("locks", None),
+        ("locks sessions", None),
+        ("locks queues,kv", None),
+        ("locks a b", None),
+        ("queues jobs", None),
+    ] {
+        let words: Vec<_> = line.split(' ').map(str::to_owned).collect();
+        assert_eq!(wait_queue::named(&words), expected, "{line}");
+    }
+}
+
+#[tokio::test]
+async fn list_knows_the_same_kinds_as_a_member() {
+    let member = Member::start().await;
+    let context = context(&Config::at([member.address.to_string()]), None);
+    let exit = resource::list(&context, &["x".into()]).await.unwrap_err();
+    let text = exit.text.unwrap();
+    let kinds = wait_queue::KINDS.replace(' ', ", ");
+    assert!(text.ends_with(&format!("one of: {kinds}")), "{text}");
 }
 
 #[tokio::test]

@@ -24,8 +24,8 @@ use crate::flags::Exec;
 use crate::interrupts::Interrupts;
 use crate::printable;
 use crate::recipes::config::live::{self, Unbound};
-use crate::recipes::config::script;
 use crate::recipes::config::variables::{self, Variables};
+use crate::recipes::script;
 use crate::watchdog_link::Program;
 
 /// How long the child has to exit during a restart before we send SIGKILL.

@@ -18,10 +18,11 @@ use crate::context::{Context, build};
 use crate::exit::Exit;
 use crate::flags::Follow;
 use crate::interrupts::Interrupts;
+use crate::recipes::config::listing;
 use crate::recipes::config::live::{self, Unbound};
 use crate::recipes::config::output_dir::{ItemFile, OutputDir, Source};
 use crate::recipes::config::variables::Variables;
-use crate::recipes::config::{listing, script};
+use crate::recipes::script;
 
 /// How often we retry after our credentials have been rejected.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);

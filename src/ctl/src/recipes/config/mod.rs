@@ -17,7 +17,6 @@ mod ownership;
 mod publish;
 mod reencrypt;
 pub(crate) mod rollout;
-pub(crate) mod script;
 mod secret_mark;
 pub(crate) mod secrets;
 pub(crate) mod set;

@@ -1,5 +1,6 @@
 //! Runs the user's check, reload, or health command, and kills it if it times out.
 
+use std::collections::BTreeMap;
 use std::io::{Write, stderr};
 use std::process::Stdio;
 use std::time::Duration;
@@ -12,7 +13,6 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::process_tree::ProcessTree;
-use crate::recipes::config::variables::Variables;
 
 /// The maximum number of bytes from the end of stderr to include in a report. Reports are limited
 /// to 1,000 characters.
@@ -44,7 +44,10 @@ impl Drop for Running {
 }
 
 /// Runs the `--health` script in a shell.
-pub(crate) async fn check_health(script: String, variables: Variables) -> Result<(), BoxError> {
+pub(crate) async fn check_health(
+    script: String,
+    variables: BTreeMap<String, String>,
+) -> Result<(), BoxError> {
     let mut shell = Command::new("sh");
     shell
         .args(["-c", &script])
