@@ -52,11 +52,16 @@ func (c *Client) claim(ctx context.Context, spec claimSpec, o lockOptions) (*cla
 			return nil, err
 		}
 	}
+	noteDisplaced, stopWaiting := c.waiters.enter()
+	defer stopWaiting()
 	for ctx.Err() == nil {
 		claim := c.useSession().addClaim(ctx, spec)
-		err := claim.await(ctx, o.limit)
+		err := claim.await(ctx, o.limit, noteDisplaced)
 		if err == nil {
 			return claim, nil
+		}
+		if claim.createRevision != 0 && errors.Is(err, ErrLost) {
+			noteDisplaced()
 		}
 		go claim.release()
 		sleep(ctx, releaseWait, claim.released)
@@ -72,12 +77,15 @@ func (c *Client) claim(ctx context.Context, spec claimSpec, o lockOptions) (*cla
 
 // await blocks until the caller is the holder. If it returns ErrLost, the caller can try again with
 // a new claim.
-func (c *claim) await(ctx context.Context, limit waitLimit) error {
+func (c *claim) await(ctx context.Context, limit waitLimit, noteDisplaced func()) error {
 	for {
 		isLastTry := limit.remaining() == 0
 		response, err := c.put(ctx, isLastTry)
 		if err != nil {
 			return err
+		}
+		if c.createRevision != 0 && c.createRevision != response.CreateRevision {
+			noteDisplaced() // the claim was withdrawn, and this request recreated it
 		}
 		// The client may not know its own namespace, since a service token can supply it. The
 		// claim's key starts with /NAMESPACE/, so we read it from there.
@@ -99,12 +107,15 @@ func (c *claim) put(ctx context.Context, isLastTry bool) (result claimResponse, 
 	// Only ErrHeld proves that the claim isn't queued. With any other rejection, an earlier attempt
 	// may have succeeded without our knowledge.
 	c.mayExist = c.mayExist || c.session.isOpened() && !errors.Is(err, ErrHeld)
+	if errors.Is(err, ErrHeld) {
+		notify(c.session.scanWanted)
+	}
 	if problemIn(err).Code == "claim-lost" {
 		return result, fmt.Errorf("%w: %w", ErrLost, err)
 	} else if err != nil {
 		return result, err
 	}
-	return result, response.Decode(&result)
+	return result, decodeJSON(response.Body, &result)
 }
 
 // awaitGrant waits for the grant on the session's stream, so it doesn't need another connection. It
@@ -113,6 +124,7 @@ func (c *claim) put(ctx context.Context, isLastTry bool) (result claimResponse, 
 func (c *claim) awaitGrant(ctx context.Context, limit waitLimit) (isHeld bool, err error) {
 	s := c.session
 	notify(s.streamWanted)
+	notify(s.scanWanted)
 	for {
 		hasTimedOut := false
 		select {
@@ -128,9 +140,8 @@ func (c *claim) awaitGrant(ctx context.Context, limit waitLimit) (isHeld bool, e
 		}
 		if hasTimedOut && !c.hasWarned && s.hasClaim(c.waitsFor) {
 			c.hasWarned = true
-			s.client.observer.logger.Warn(
-				"quorate: still waiting for a lock that this process already holds; locks are not reentrant",
-				"resource", c.resource.String())
+			s.client.observer.logger.Warn("quorate: still waiting for lock; it is held in this process",
+				"resource", c.resource.String(), "after", s.currentLease().interval)
 		}
 		if hasTimedOut && !s.isStreaming.Load() {
 			return false, nil

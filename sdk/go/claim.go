@@ -40,6 +40,8 @@ type claim struct {
 	lastGranted    int64 // highest create revision reported as granted
 	lastLost       int64 // highest create revision reported as lost
 	hasHolder      bool  // work may still be running, even after a loss
+
+	stopWatching func() // cancels what accept scheduled for the holder
 }
 
 // addClaim creates a claim, which takes ownership of one use of the session. The ID goes into the
@@ -109,12 +111,16 @@ func (c *claim) accept() (isHeld bool, err error) {
 	}
 	c.hasHolder = true
 	longHeld := time.AfterFunc(longHold, func() { notify(s.streamWanted) })
-	context.AfterFunc(c.valid, func() {
+	stopLogging := context.AfterFunc(c.valid, func() {
 		longHeld.Stop()
-		if context.Cause(c.valid) != errReleased && c.check() != nil {
+		if c.check() != nil {
 			s.client.observer.logger.Warn("quorate: lock lost", "resource", c.resource.String(), "reason", lossOf(c.valid))
 		}
 	})
+	c.stopWatching = func() {
+		longHeld.Stop()
+		stopLogging()
+	}
 	s.holds.Add(1)
 	s.client.work.begin()
 	return true, nil
@@ -137,6 +143,7 @@ func (c *claim) check() error {
 func (c *claim) dismissHolderLocked() {
 	if c.hasHolder {
 		c.hasHolder = false
+		c.stopWatching()
 		c.session.endHold()
 		c.session.client.work.end()
 		go c.release()

@@ -17,6 +17,9 @@ type Client struct {
 	observer  *observer
 	transport *transport
 	gates     gates
+	waiters   waiters
+
+	sessionDir *sessionDir // nil if there's none
 
 	declaredLimits sync.Map // the limit that this client last declared for each semaphore
 
@@ -58,7 +61,11 @@ func New(options ...Option) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{options: o, observer: observer, transport: transport}
+	sessionDir, err := newSessionDir(o.sessionDir, o.logger)
+	if err != nil {
+		return nil, err
+	}
+	c := &Client{options: o, observer: observer, transport: transport, sessionDir: sessionDir}
 	c.lifetime, c.endLifetime = context.WithCancelCause(context.Background())
 	c.intake, c.stopIntake = context.WithCancelCause(c.lifetime)
 	if o.endpointsInOrder {

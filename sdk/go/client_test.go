@@ -248,25 +248,32 @@ func TestGroupMemberRejoinsAfterSessionLoss(t *testing.T) {
 	}
 }
 
-func TestListReturnsAllKeysFromFencedWritesAcrossPages(t *testing.T) {
+func TestListReturnsAllKeysAcrossPagesIncludingFencedWrite(t *testing.T) {
 	ctx := t.Context()
 	q := quoratetest.Start(t).Client(quorate.WithNamespace("shop"))
 	held := must(q.Locks(ctx, []string{`a "b"`, "c/%41"}))
 	first, second := quorate.FencedBy(held.Get(`a "b"`)), quorate.FencedBy(held.Get("c/%41"))
-	const count = 101
-	var writers sync.WaitGroup
-	for number := range count {
-		writers.Go(func() {
-			must(q.KV().Put(ctx, fmt.Sprintf("key %03d", number), nil, first, second, quorate.ExpireAfter(time.Hour)))
-		})
+	const count, batch = 1001, 125
+	key := func(number int) []byte { return fmt.Appendf(nil, "key %04d", number) }
+	must(q.KV().Put(ctx, string(key(0)), key(0), first, second, quorate.ExpireAfter(time.Hour)))
+	for start := 1; start < count; start += batch {
+		var puts []any
+		for number := start; number < start+batch; number++ {
+			puts = append(puts, map[string]any{"request_put": map[string][]byte{"key": key(number), "value": key(number)}})
+		}
+		must(q.Request(ctx, "POST", "/v3/kv/txn", map[string]any{"success": puts}, nil))
 	}
-	writers.Wait()
-	var keys []string
+	var entries []quorate.Entry
 	for entry, err := range q.KV().List(ctx, "key") {
-		keys = append(keys, must(entry, err).Key)
+		entries = append(entries, must(entry, err))
 	}
-	if len(keys) != count || keys[100] != "key 100" {
-		t.Errorf("got %q", keys)
+	if len(entries) != count {
+		t.Fatalf("got %d keys", len(entries))
+	}
+	for number, entry := range entries {
+		if want := string(key(number)); entry.Key != want || string(entry.Value) != want {
+			t.Fatalf("got %s=%s, want %s", entry.Key, entry.Value, want)
+		}
 	}
 }
 

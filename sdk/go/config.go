@@ -34,13 +34,17 @@ type Settings[T any] interface {
 	Close()
 }
 
-// ConfigOption is an option for [Config].
-type ConfigOption func(*configOptions)
+// ConfigOption is an option for [Config]: [Secrets], [Cache], [Health], or [ApplyTimeout].
+type ConfigOption interface{ applyToConfig(*configOptions) }
+
+type configOption func(*configOptions)
+
+func (f configOption) applyToConfig(o *configOptions) { f(o) }
 
 type configOptions struct {
 	hasSecrets   bool
 	cacheFile    string
-	health       func(context.Context) error
+	health       Health
 	applyTimeout time.Duration
 }
 
@@ -50,7 +54,9 @@ type configOptions struct {
 //
 // Without this option, a release is rejected if it turns one of the application's items into a
 // secret.
-func Secrets() ConfigOption { return func(o *configOptions) { o.hasSecrets = true } }
+func Secrets() ConfigOption {
+	return configOption(func(o *configOptions) { o.hasSecrets = true })
+}
 
 // Cache uses a file to store the last live release that the application accepted, leaving out any
 // secrets. Several processes can share the same file.
@@ -61,24 +67,8 @@ func Secrets() ConfigOption { return func(o *configOptions) { o.hasSecrets = tru
 //
 // If the client uses an access token, you must also set its namespace explicitly. The client logs a
 // warning if the application needs a secret, since the cache can't start it.
-func Cache(file string) ConfigOption { return func(o *configOptions) { o.cacheFile = file } }
-
-// Health sets a function that checks whether the service works with a release. The release is only
-// reported as applied once check returns nil. Without a health check, a rollout can't detect a
-// service that hangs.
-//
-// The client calls check in the background after accepting each release, and [Config] doesn't wait
-// for it. The check runs again one second after each call returns. This continues until the check
-// passes, and after that for as long as the release is being rolled out.
-//
-// The release fails if the check doesn't pass within [ApplyTimeout], or if later failures add up to
-// 10 seconds (or that timeout, if it's shorter). Each pass earns back 0.1 seconds. The values stay
-// in place even if the release fails.
-//
-// The context passed to check is canceled when the next release arrives or shutdown starts. Only
-// the first call for a release is allowed to finish during shutdown.
-func Health(check func(context.Context) error) ConfigOption {
-	return func(o *configOptions) { o.health = check }
+func Cache(file string) ConfigOption {
+	return configOption(func(o *configOptions) { o.cacheFile = file })
 }
 
 // ApplyTimeout sets the total time allowed for apply to return and the [Health] check to pass,
@@ -89,7 +79,7 @@ func Health(check func(context.Context) error) ConfigOption {
 // waiting for apply to return. Calls to apply never overlap, since a late one could undo a
 // rollback.
 func ApplyTimeout(timeout time.Duration) ConfigOption {
-	return func(o *configOptions) { o.applyTimeout = timeout }
+	return configOption(func(o *configOptions) { o.applyTimeout = timeout })
 }
 
 // Config loads a configuration, such as "shop/prod", into a struct or map and subscribes to new
@@ -108,12 +98,21 @@ func ApplyTimeout(timeout time.Duration) ConfigOption {
 // If apply isn't nil, it's called with the latest release. Any releases that were superseded during
 // the previous call are skipped. If apply returns an error, the settings stay unchanged. The result
 // is reported to the cluster, so a failure can halt a rollout.
+//
+// With a [Health] check, a release is only reported as applied once the check passes. Config
+// doesn't wait for that. The checks continue for as long as the release is being rolled out, and
+// stop when the next release arrives or shutdown starts, although a release's first call may finish
+// during shutdown. The release fails if the check doesn't pass within [ApplyTimeout], or if it
+// later uses up its tolerance, which that timeout also caps. The values stay in place either way.
 func Config[T any](ctx context.Context, c *Client, name string, apply func(T) error, options ...ConfigOption) (Settings[T], error) {
 	path, err := configPath(name)
 	if err := cmp.Or(err, context.Cause(c.intake)); err != nil {
 		return nil, err
 	}
-	o := applyOptions(configOptions{applyTimeout: defaultApplyTimeout}, options)
+	o := configOptions{applyTimeout: defaultApplyTimeout}
+	for _, option := range options {
+		option.applyToConfig(&o)
+	}
 	if o.applyTimeout <= 0 {
 		return nil, invalid("ApplyTimeout must be positive")
 	}

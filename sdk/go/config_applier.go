@@ -178,7 +178,7 @@ func (a *applier) reportWhenHealthy(t *trial) {
 		return
 	}
 	a.underWay.begin()
-	go (&healthChecks{applier: a, trial: t}).run()
+	go (&releaseHealth{applier: a, trial: t}).run()
 }
 
 func (a *applier) beginTrial(r release) *trial {

@@ -27,12 +27,10 @@ func (r release) bindRoot(target reflect.Value, wantsSecrets bool) error {
 	if wantsSecrets && len(r.Secrets) > 0 {
 		return fmt.Errorf("%s: %w", strings.Join(r.Secrets, ", "), errHiddenSecret)
 	}
-	// Unlike a struct, a map is flat and gets full keys such as "pool.size".
-	encoded, err := json.Marshal(r.Values)
-	if err != nil {
-		return err
+	if err := r.flatRoot().bind(target); err != nil {
+		return r.root().redact(err)
 	}
-	return r.root().redact(node{{value: encoded}}.bind(target))
+	return nil
 }
 
 func (n node) bind(target reflect.Value) error {
@@ -84,11 +82,9 @@ func (n node) bindUntyped(target reflect.Value, value json.RawMessage) error {
 		var list []any
 		err = n.bindList(reflect.ValueOf(&list).Elem(), value)
 		result = list
-	case numberPattern.Match(value):
-		result, err = untypedNumber(string(value))
-		err = n.explain(err)
 	default:
-		err = n.explain(json.Unmarshal(value, &result))
+		result, err = untypedScalar(value)
+		err = n.explain(err)
 	}
 	if err == nil {
 		target.Set(reflect.ValueOf(result))
@@ -141,10 +137,12 @@ func (n node) bindMap(target reflect.Value) error {
 	if err != nil {
 		return err
 	}
-	target.Set(reflect.MakeMap(target.Type()))
+	target.Set(reflect.MakeMapWithSize(target.Type(), len(members)))
+	key := reflect.New(target.Type().Key()).Elem()
+	value := reflect.New(target.Type().Elem()).Elem()
 	for name, member := range members {
-		key := reflect.New(target.Type().Key()).Elem()
-		value := reflect.New(target.Type().Elem()).Elem()
+		key.SetZero()
+		value.SetZero()
 		if err := cmp.Or(member.bindKey(key, name), member.bind(value)); err != nil {
 			return err
 		}
@@ -157,6 +155,10 @@ func (n node) bindMap(target reflect.Value) error {
 }
 
 func (n node) bindKey(target reflect.Value, name string) error {
+	if target.Type() == stringType {
+		target.SetString(name)
+		return nil
+	}
 	quoted, err := json.Marshal(name)
 	if err := cmp.Or(err, node{n[0].part(quoted)}.bind(target)); err != nil {
 		return err
@@ -202,7 +204,7 @@ func fieldNames(sample reflect.Value) (names []string) {
 
 func (n node) bindList(target reflect.Value, encoded []byte) error {
 	var values []json.RawMessage
-	if err := json.Unmarshal(encoded, &values); err != nil {
+	if err := decodeJSON(encoded, &values); err != nil {
 		return err
 	}
 	if target.Kind() == reflect.Slice {

@@ -21,6 +21,8 @@ type nodeEntry struct {
 	path     string          // rest of the dotted key; empty for the field's own value
 	value    json.RawMessage // nil for a hidden secret
 	isSecret bool
+
+	members map[string]json.RawMessage // an object's members, if they're already parsed
 }
 
 // keyReading is one way to divide an entry into a map key and a remainder.
@@ -35,15 +37,19 @@ type fieldIndex struct {
 	hidden map[string]nodeEntry
 }
 
-func (r release) root() (n node) {
+func (r release) root() node {
+	n := make(node, 0, len(r.Values)+len(r.Secrets))
 	for key, value := range r.Values {
-		n = append(n, nodeEntry{key, key, value, r.Items[key].Secret})
+		n = append(n, nodeEntry{item: key, path: key, value: value, isSecret: r.Items[key].Secret})
 	}
 	for _, key := range r.Secrets {
 		n = append(n, nodeEntry{item: key, path: key})
 	}
 	return n
 }
+
+// flatRoot returns the release as one object, whose members have full keys such as "pool.size".
+func (r release) flatRoot() node { return node{{value: json.RawMessage("{}"), members: r.Values}} }
 
 // leafValue returns the node's value, or nil if the node is an object.
 func (n node) leafValue() (json.RawMessage, error) {
@@ -74,7 +80,7 @@ func (n node) MarshalJSON() ([]byte, error) {
 }
 
 func (n node) members() map[string]node {
-	members := map[string]node{}
+	members := make(map[string]node, len(n[0].members))
 	for _, entry := range n {
 		for key, child := range entry.children {
 			members[key] = append(members[key], child)
@@ -235,9 +241,9 @@ func (e nodeEntry) children(yield func(string, nodeEntry) bool) {
 		yield(segment, e)
 		return
 	}
-	var members map[string]json.RawMessage
-	if !e.isObject() || json.Unmarshal(e.value, &members) != nil {
-		return
+	members := e.members
+	if members == nil && e.isObject() {
+		members = parseObject(e.value)
 	}
 	for key, value := range members {
 		child := e.part(value)
@@ -253,6 +259,11 @@ func (e nodeEntry) part(value json.RawMessage) nodeEntry {
 }
 
 func (e nodeEntry) isObject() bool { return len(e.value) > 0 && e.value[0] == '{' }
+
+func parseObject(object json.RawMessage) (members map[string]json.RawMessage) {
+	_ = decodeJSON(object, &members) // can't fail: the whole release has been parsed
+	return members
+}
 
 // cutSegment returns the first segment of a key, and the rest.
 func cutSegment(path string) (segment, rest string, isBracketed bool) {

@@ -5,7 +5,9 @@ package quorate
 // Errors never include the value, since it may be a secret.
 
 import (
+	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"math"
@@ -27,6 +29,8 @@ var (
 	digitsPattern = regexp.MustCompile(`^[+-]?[0-9]+$`)
 	durationPart  = regexp.MustCompile(durationAmount + ` *([a-z\x{b5}\x{3bc}]+) *`)
 	isoDuration   = regexp.MustCompile(strings.ReplaceAll(`^p(Nw)?(Nd)?(t(Nh)?(Nm)?(Ns)?)?$`, "N", durationAmount))
+
+	stringType = reflect.TypeFor[string]()
 
 	errDuration = errors.New(`expected a duration in ms, s, m, or h, such as "30s" or "1h30m"`)
 )
@@ -173,36 +177,60 @@ func trimmedText(encoded []byte) string {
 	return text
 }
 
-func scalarText(encoded []byte) (string, bool) {
-	var value any
-	if json.Unmarshal(encoded, &value) != nil {
+func scalarText(encoded json.RawMessage) (string, bool) {
+	switch encoded.Kind() {
+	case jsontext.KindString:
+		return unquote(encoded), true
+	case jsontext.KindTrue, jsontext.KindFalse:
+		return string(encoded), true
+	case jsontext.KindNumber:
+		return numberText(encoded)
+	default:
 		return "", false
 	}
-	switch value := value.(type) {
-	case string:
-		return value, true
-	case bool:
-		return string(encoded), true
-	case float64:
-		if digitsPattern.Match(encoded) {
-			return string(encoded), true
-		}
-		// A larger float may be an integer that was rounded before it reached us.
-		if math.Abs(value) < 1<<53 {
-			text := strconv.FormatFloat(value, 'f', -1, 64)
-			if !strings.Contains(text, ".") {
-				text += ".0"
-			}
-			return text, true
-		}
-	}
-	return "", false
 }
 
-// untypedNumber converts a JSON number for a target of type any. Like encoding/json, it returns a
-// float64, except for an integer that a float64 might round.
-func untypedNumber(text string) (any, error) {
-	if !digitsPattern.MatchString(text) {
+func numberText(number []byte) (string, bool) {
+	if isInteger(number) {
+		return string(number), true
+	}
+	value, err := strconv.ParseFloat(string(number), 64)
+	// A larger float may be an integer that was rounded before it reached us.
+	if err != nil || math.Abs(value) >= 1<<53 {
+		return "", false
+	}
+	text := strconv.FormatFloat(value, 'f', -1, 64)
+	if !strings.Contains(text, ".") {
+		text += ".0"
+	}
+	return text, true
+}
+
+func isInteger(number []byte) bool { return !bytes.ContainsAny(number, ".eE") }
+
+// unquote decodes a JSON string. Like encoding/json, it replaces any invalid UTF-8.
+func unquote(quoted []byte) string {
+	text, _ := jsontext.AppendUnquote(nil, quoted) // the syntax was checked with the whole release
+	return string(text)
+}
+
+// untypedScalar converts a string, boolean, or number for a target of type any.
+func untypedScalar(encoded json.RawMessage) (any, error) {
+	switch kind := encoded.Kind(); kind {
+	case jsontext.KindString:
+		return unquote(encoded), nil
+	case jsontext.KindNumber:
+		return untypedNumber(encoded)
+	default:
+		return kind == jsontext.KindTrue, nil
+	}
+}
+
+// untypedNumber returns a float64 as encoding/json would, except for an integer that a float64
+// might round.
+func untypedNumber(number []byte) (any, error) {
+	text := string(number)
+	if !isInteger(number) {
 		return strconv.ParseFloat(text, 64)
 	}
 	signed, err := strconv.ParseInt(text, 10, 64)

@@ -108,7 +108,7 @@ func readNext(ctx context.Context, read *hedgedRead) (*servedRelease, error) {
 		return nil, err
 	}
 	next := release{isStale: response.Header.Get("Quorate-Stale") != ""}
-	if err := response.Decode(&next); err != nil {
+	if err := decodeJSON(response.Body, &next); err != nil {
 		return nil, err
 	}
 	if next.isAbsent() {

@@ -3,7 +3,6 @@ package quorate
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"net/url"
 	"strings"
 	"sync/atomic"
@@ -52,12 +51,12 @@ func (f *subscriber) handle(event Event) error {
 	case "message", "stale", "absent":
 	case "problem":
 		problem := &Problem{}
-		return cmp.Or[error](json.Unmarshal(event.Data, problem), problem)
+		return cmp.Or[error](decodeJSON(event.Data, problem), problem)
 	default:
 		return nil
 	}
 	next := release{isStale: event.Name == "stale"}
-	if err := json.Unmarshal(event.Data, &next); err != nil {
+	if err := decodeJSON(event.Data, &next); err != nil {
 		return err
 	}
 	if !next.isStale {

@@ -79,7 +79,7 @@ func isAuthOff(err error) bool {
 
 // tokenFor returns the access token for an attempt. A token from a local login is read-only and
 // only valid on the member that issued it, so it isn't shared with other requests.
-func (t *transport) tokenFor(ctx context.Context, route route, r request) (*string, error) {
+func (t *transport) tokenFor(ctx context.Context, route route, r *request) (*string, error) {
 	if !r.logsInLocally || t.credentials.login == nil {
 		return t.credentials.get(ctx)
 	}
@@ -88,7 +88,7 @@ func (t *transport) tokenFor(ctx context.Context, route route, r request) (*stri
 		return nil, err
 	}
 	header := http.Header{"Content-Type": {"application/json"}, "Grpc-Metadata-Quorate-Local-Login": {"true"}}
-	response, err := t.exchange(ctx, route, request{method: "POST", path: loginPath, header: header}, body)
+	response, err := t.exchange(ctx, route, &request{method: "POST", path: loginPath, header: header}, body)
 	if isAuthOff(err) {
 		token := placeholderToken
 		return &token, nil
@@ -97,5 +97,5 @@ func (t *transport) tokenFor(ctx context.Context, route route, r request) (*stri
 		return nil, err
 	}
 	var login struct{ Token string }
-	return &login.Token, response.Decode(&login)
+	return &login.Token, decodeJSON(response.Body, &login)
 }

@@ -67,8 +67,11 @@ func (d *dialer) newClients(locate func(context.Context) (address, error)) (requ
 	requests.Transport = d.custom
 	streams = requests
 	if d.custom == nil {
-		requests.Transport = d.newPool(locate, maxShortRequests)
-		streams.Transport = d.newPool(locate, noIdleConnections)
+		// Resuming a TLS session saves both sides the certificate work. Only the member that began
+		// a session can resume it, so each endpoint has its own cache, even if they share a name.
+		sessions := tls.NewLRUClientSessionCache(1)
+		requests.Transport = d.newPool(locate, sessions, maxShortRequests)
+		streams.Transport = d.newPool(locate, sessions, noIdleConnections)
 	}
 	return requests, streams
 }
@@ -78,7 +81,7 @@ func (d *dialer) newClients(locate func(context.Context) (address, error)) (requ
 //
 // The pool ignores HTTP_PROXY and related variables, because a general-purpose proxy would be a
 // single point of failure.
-func (d *dialer) newPool(locate func(context.Context) (address, error), maxIdle int) *http.Transport {
+func (d *dialer) newPool(locate func(context.Context) (address, error), sessions tls.ClientSessionCache, maxIdle int) *http.Transport {
 	type setup func(context.Context, address, string) (net.Conn, error)
 	dialWith := func(connect setup) func(context.Context, string, string) (net.Conn, error) {
 		return func(ctx context.Context, _, hostPort string) (net.Conn, error) {
@@ -103,10 +106,13 @@ func (d *dialer) newPool(locate func(context.Context) (address, error), maxIdle 
 		}
 	}
 	return &http.Transport{
-		DialContext:         dialWith(connectTCP),
-		DialTLSContext:      dialWith(d.connectTLS),
+		DialContext: dialWith(connectTCP),
+		DialTLSContext: dialWith(func(ctx context.Context, at address, hostPort string) (net.Conn, error) {
+			return d.connectTLS(ctx, at, hostPort, sessions)
+		}),
 		MaxIdleConnsPerHost: maxIdle,
 		IdleConnTimeout:     time.Minute,
+		DisableCompression:  true, // members don't compress API responses
 	}
 }
 
@@ -145,13 +151,13 @@ func connectTCP(ctx context.Context, at address, hostPort string) (net.Conn, err
 // closedHandshake means that the peer accepted the connection and then closed or reset it.
 type closedHandshake struct{ error }
 
-func (d *dialer) connectTLS(ctx context.Context, at address, hostPort string) (net.Conn, error) {
+func (d *dialer) connectTLS(ctx context.Context, at address, hostPort string, sessions tls.ClientSessionCache) (net.Conn, error) {
 	plain, err := connectTCP(ctx, at, hostPort)
 	if err != nil {
 		return nil, err
 	}
 	name, _, _ := net.SplitHostPort(hostPort)
-	connection := tls.Client(plain, &tls.Config{ServerName: name, RootCAs: d.roots})
+	connection := tls.Client(plain, &tls.Config{ServerName: name, RootCAs: d.roots, ClientSessionCache: sessions})
 	if err = connection.HandshakeContext(ctx); err == nil {
 		return connection, nil
 	}
@@ -163,9 +169,9 @@ func (d *dialer) connectTLS(ctx context.Context, at address, hostPort string) (n
 	return nil, err
 }
 
-// send calls [http.Client.Do] on a client created by [dialer.newClients].
-func send(client *http.Client, r *http.Request) (*http.Response, error) {
-	return client.Do(r.WithContext(context.WithValue(r.Context(), attemptKey{}, r.Context())))
+// withAttempt returns the context that a request needs in order to use [dialer.newClients].
+func withAttempt(ctx context.Context) context.Context {
+	return context.WithValue(ctx, attemptKey{}, ctx)
 }
 
 func isTimeout(err error) bool {

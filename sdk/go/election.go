@@ -25,19 +25,28 @@ type Holder struct {
 }
 
 // UnmarshalJSON decodes a holder from the REST API's format.
-func (h *Holder) UnmarshalJSON(data []byte) error {
-	type fields Holder
-	var document struct {
-		fields
-		Encoding string
+func (h *Holder) UnmarshalJSON(data []byte) (err error) {
+	var document holderDocument
+	if err = json.Unmarshal(data, &document); err == nil {
+		*h, err = document.holder()
 	}
-	if err := json.Unmarshal(data, &document); err != nil {
-		return err
-	}
-	value, err := decodeBytes(document.Value, document.Encoding)
-	*h = Holder(document.fields)
-	h.Value = string(value)
 	return err
+}
+
+// holderDocument is how the REST API represents a [Holder].
+type holderDocument struct {
+	holderFields
+	Encoding       string
+	CreateRevision int64 `json:"create_revision"`
+}
+
+// holderFields is a [Holder] without its decoder.
+type holderFields Holder
+
+func (d holderDocument) holder() (h Holder, err error) {
+	h = Holder(d.holderFields)
+	h.Value, err = decodeText(d.Value, d.Encoding)
+	return h, err
 }
 
 // valueBody encodes a value as base64, which preserves any non-UTF-8 bytes that JSON would replace.
@@ -62,6 +71,11 @@ func (e *Election) Campaign(ctx context.Context, value string, wait ...Wait) (He
 	return e.client.acquire(ctx, spec, lockOptions{limit: limitOf(wait...)})
 }
 
+// RunOption is an option for [Election.Run]. The only one is [Health].
+type RunOption interface{ applyToRun(*runOptions) }
+
+type runOptions struct{ health Health }
+
 // Run campaigns repeatedly and calls lead for each term it wins. Errors, including those from lead,
 // are reported and retried. Run returns ctx's cause once ctx is done, or nil if the client shuts
 // down.
@@ -69,7 +83,12 @@ func (e *Election) Campaign(ctx context.Context, value string, wait ...Wait) (He
 // The lead function must return when its context is done, which happens when the leadership is
 // lost, ctx is done, or shutdown starts. Until lead returns, the client doesn't resign and Run
 // doesn't return. If lead takes more than a third of the TTL to return, the delay is logged.
-func (e *Election) Run(ctx context.Context, value string, lead func(context.Context, Held) error) error {
+//
+// Pass [Health] so that a hung leader gets replaced. The check runs throughout each term, and its
+// calls never overlap. Once its tolerance is used up, the client reports the failure and ends the
+// term as [HoldAtMost] would, resigning after a third of the TTL even if lead is still running. It
+// campaigns again when lead has returned and a new call has passed.
+func (e *Election) Run(ctx context.Context, value string, lead func(context.Context, Held) error, options ...RunOption) error {
 	if err := cmp.Or(e.resource.validate(), context.Cause(e.client.intake)); err != nil {
 		return err
 	}
@@ -77,7 +96,14 @@ func (e *Election) Run(ctx context.Context, value string, lead func(context.Cont
 	defer e.client.work.end()
 	running, cancel := bind(ctx, e.client.intake)
 	defer cancel()
-	runTerm := func() (err error) {
+	var o runOptions
+	for _, option := range options {
+		option.applyToRun(&o)
+	}
+	report := e.client.observer.reporter(e.resource.String())
+	health := &leaderHealth{check: o.health, calling: make(permits, 1), report: report}
+	runTerm := func() error {
+		health.awaitIdle(running)
 		spec := claimSpec{resource: e.resource, body: valueBody(value), scope: running}
 		term, err := e.client.acquire(running, spec, lockOptions{})
 		if errors.Is(err, ErrClosed) {
@@ -86,11 +112,13 @@ func (e *Election) Run(ctx context.Context, value string, lead func(context.Cont
 		if err != nil {
 			return err
 		}
-		defer func() { err = cmp.Or(term.Release(), err) }()
-		return lead(term.Context(), term)
+		return health.during(running, term.(held), func() (err error) {
+			defer func() { err = cmp.Or(term.Release(), err) }()
+			return lead(term.Context(), term)
+		})
 	}
 	for running.Err() == nil {
-		retry(running, e.client.observer.reporter(e.resource.String()), runTerm)
+		retry(running, report, runTerm)
 		sleep(running, betweenTerms, nil)
 	}
 	return context.Cause(ctx)

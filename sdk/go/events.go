@@ -8,14 +8,19 @@ import (
 	"errors"
 	"io"
 	"iter"
+	"maps"
 	"net/http"
 	"strings"
 	"time"
 )
 
-// streamSilence is the longest that a stream may stay silent. Members send a heartbeat every 4
-// seconds.
-const streamSilence = 15 * time.Second
+const (
+	// heartbeatInterval is slower than the members' default, since heartbeats are most of what an
+	// idle client costs them.
+	heartbeatInterval = "10s"
+	// streamSilence is the longest that a stream may stay silent.
+	streamSilence = 15 * time.Second
+)
 
 const streamType = "application/x-ndjson"
 
@@ -39,10 +44,16 @@ type Event struct {
 // shutting down, or a member rejected the initial request. Later rejections are reported and
 // retried.
 func (c *Client) Events(ctx context.Context, path string) iter.Seq2[Event, error] {
+	return c.subscribe(ctx, path, nil)
+}
+
+// subscribe is like [Client.Events], but sends extra headers on every connection.
+func (c *Client) subscribe(ctx context.Context, path string, header http.Header) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		ctx, cancel := bind(ctx, c.waitScope(ctx))
 		defer cancel()
 		s := subscription{stream: c.transport.newStream(path, pending, c.observer.reporter(path)), yield: yield}
+		maps.Copy(s.request.header, header)
 		s.delays.limit = maxBackgroundBackoff
 		if err := s.run(ctx); err != nil {
 			yield(Event{}, err)
@@ -96,13 +107,15 @@ type stream struct {
 	request   request
 	silence   time.Duration
 	report    func(error)
+	open      func(context.Context, route, *request, []byte) (*http.Response, error)
 }
 
 // newStream returns a stream that hasn't connected yet. If there's no caller to return an error to,
 // phase should be [resuming].
 func (t *transport) newStream(path string, phase phase, report func(error)) *stream {
-	r := request{method: "GET", path: path, header: http.Header{"Accept": {streamType}}, phase: phase}
-	return &stream{transport: t, request: r, silence: streamSilence, report: report}
+	header := http.Header{"Accept": {streamType}, "Quorate-Heartbeat": {heartbeatInterval}}
+	r := request{method: "GET", path: path, header: header, phase: phase}
+	return &stream{transport: t, request: r, silence: streamSilence, report: report, open: t.open}
 }
 
 // read connects, and calls handle for each line until the connection ends or handle returns an
@@ -134,7 +147,7 @@ func (s *stream) readAt(ctx context.Context, route route, handle func(Event) err
 	defer cancel(nil)
 	watchdog := time.AfterFunc(s.silence, func() { cancel(errNoResponse) })
 	defer watchdog.Stop()
-	response, err := s.transport.open(ctx, route, s.request, nil)
+	response, err := s.open(ctx, route, &s.request, nil)
 	if err != nil {
 		return err
 	}
@@ -151,7 +164,7 @@ func (s *stream) readAt(ctx context.Context, route route, handle func(Event) err
 		}
 		var event Event
 		if err == nil && len(bytes.TrimSpace(line)) > 0 {
-			err = json.Unmarshal(line, &event)
+			err = decodeJSON(line, &event)
 		}
 		if err != nil {
 			return connectionFailure(ctx, err)
@@ -180,7 +193,7 @@ func watchStream[T any](ctx context.Context, c *Client, r request, decode func(E
 			yield(none, r.err)
 			return
 		}
-		for event, err := range c.Events(ctx, r.path) {
+		for event, err := range c.subscribe(ctx, r.path, r.header) {
 			var items []T
 			if err == nil {
 				items, err = decode(event)

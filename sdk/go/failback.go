@@ -35,11 +35,11 @@ func (t *transport) failBack(ctx context.Context) {
 func probe(ctx context.Context, target *endpoint) bool {
 	ctx, cancel := context.WithTimeout(ctx, firstAttemptTimeout)
 	defer cancel()
-	probe, err := http.NewRequestWithContext(ctx, "GET", target.host.url+"/readyz", nil)
+	probe, err := http.NewRequestWithContext(withAttempt(ctx), "GET", target.host.url+"/readyz", nil)
 	if err != nil {
 		return false
 	}
-	response, err := send(&target.requests, probe)
+	response, err := target.requests.Do(probe)
 	if err != nil {
 		return false
 	}

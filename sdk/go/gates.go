@@ -43,16 +43,28 @@ func (g *gates) enter(ctx context.Context, r resource, limit waitLimit) (leave f
 		return func() {}
 	}
 	entry := g.join(r)
+	if !entry.pass(ctx, limit) {
+		return func() { g.quit(r, entry) }
+	}
+	return func() {
+		entry.permit.release()
+		g.quit(r, entry)
+	}
+}
+
+// pass reports whether it got the permit before the limit elapsed or ctx was done.
+func (g *gate) pass(ctx context.Context, limit waitLimit) bool {
+	var elapsed <-chan time.Time
+	if !limit.end.IsZero() {
+		elapsed = time.After(limit.remaining())
+	}
 	select {
-	case entry.permit <- struct{}{}:
-		return func() {
-			entry.permit.release()
-			g.quit(r, entry)
-		}
-	case <-time.After(limit.remaining()):
+	case g.permit <- struct{}{}:
+		return true
+	case <-elapsed:
 	case <-ctx.Done():
 	}
-	return func() { g.quit(r, entry) }
+	return false
 }
 
 func (g *gates) join(r resource) *gate {

@@ -2,8 +2,9 @@ package quorate
 
 import (
 	"context"
-	"encoding/json"
 	"iter"
+	"net/http"
+	"slices"
 	"sync"
 )
 
@@ -78,12 +79,55 @@ func (g *Group) Members(ctx context.Context) ([]Holder, error) {
 // Observe yields the full member list, and then yields it again on every change. It stops under the
 // same conditions as [Client.Events].
 func (g *Group) Observe(ctx context.Context) iter.Seq2[[]Holder, error] {
-	return watchStream(ctx, g.client, g.resource.request("GET", "/events", nil), func(event Event) ([][]Holder, error) {
-		if event.Name != "members" {
-			return nil, nil
-		}
-		var state struct{ Members []Holder }
-		err := json.Unmarshal(event.Data, &state)
-		return [][]Holder{state.Members}, err
-	})
+	r := g.resource.request("GET", "/events", nil)
+	r.header = http.Header{"Quorate-Members": {"changes"}}
+	return func(yield func([]Holder, error) bool) {
+		watchStream(ctx, g.client, r, new(roster).decode)(yield)
+	}
+}
+
+// roster is an observer's copy of a group. It outlives a connection, since a resumed stream doesn't
+// repeat the list.
+type roster []groupMember
+
+type groupMember struct {
+	holder         Holder
+	createRevision int64
+}
+
+func (m *groupMember) UnmarshalJSON(data []byte) (err error) {
+	var document holderDocument
+	if err = decodeJSON(data, &document); err == nil {
+		m.createRevision = document.CreateRevision
+		m.holder, err = document.holder()
+	}
+	return err
+}
+
+func (m groupMember) is(other groupMember) bool {
+	return m.createRevision == other.createRevision && m.holder.Session == other.holder.Session
+}
+
+// decode applies an event, and returns a copy of the resulting list for the application to keep.
+func (r *roster) decode(event Event) (lists [][]Holder, err error) {
+	var member groupMember
+	switch event.Name {
+	case "members":
+		var group struct{ Members roster }
+		err = decodeJSON(event.Data, &group)
+		*r = group.Members
+	case "joined":
+		err = decodeJSON(event.Data, &member)
+		*r = append(*r, member)
+	case "left":
+		err = decodeJSON(event.Data, &member)
+		*r = slices.DeleteFunc(*r, member.is)
+	default:
+		return nil, nil
+	}
+	holders := make([]Holder, len(*r))
+	for i, each := range *r {
+		holders[i] = each.holder
+	}
+	return [][]Holder{holders}, err
 }

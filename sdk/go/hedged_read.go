@@ -33,7 +33,7 @@ type hedgedResult struct {
 // spread has elapsed. The caller must stop the read.
 func (t *transport) hedge(ctx context.Context, path string, spread time.Duration) *hedgedRead {
 	r := request{method: "GET", path: path, header: http.Header{}, attemptTimeout: firstAttemptTimeout}
-	endSpan := startSpan(ctx, r.method, absolutePath(t.namespace, path), r.header)
+	endSpan := t.startSpan(ctx, &r)
 	ctx, cancel := context.WithCancel(ctx)
 	h := &hedgedRead{results: make(chan hedgedResult)}
 	h.stop = sync.OnceFunc(func() {

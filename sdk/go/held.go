@@ -130,6 +130,7 @@ type handle struct {
 	claims  claims
 	scope   context.Context
 	release func() error // later calls return the first result
+	revoke  func(error)  // signals the holder, and releases the claims if it doesn't stop in time
 }
 
 func newHandle(caller context.Context, holdAtMost time.Duration, all ...*claim) *handle {
@@ -144,7 +145,8 @@ func newHandle(caller context.Context, holdAtMost time.Duration, all ...*claim) 
 	})
 	holder.when(h.scope, holder.signal)
 	// If any one claim is lost, the whole handle is lost.
-	holder.limit(holdAtMost, first.lose, h.claims.dismissHolder)
+	h.revoke = holder.revoker(first.lose, h.claims.dismissHolder)
+	holder.limit(holdAtMost, h.revoke)
 	for _, claim := range all {
 		holder.when(claim.valid, holder.signal)
 	}

@@ -14,7 +14,8 @@ var errLimitOver = lost("the time limit was reached")
 //
 // Every holder shuts down the same way: the client signals it, waits for it to stop, and then
 // releases what it held. The next holder starts as soon as that release happens, so we need
-// confirmation that the work has stopped. The only exception is when a time limit runs out.
+// confirmation that the work has stopped. The only exceptions are when a time limit runs out or a
+// leader fails its health check.
 type holder struct {
 	client     *Client
 	resource   resource
@@ -44,15 +45,20 @@ func (h *holder) signal(cause error) {
 	time.AfterFunc(h.timeToStop, h.logIfRunning)
 }
 
-// limit calls lose after duration, and then calls release after a further timeToStop. A duration of
-// zero means no limit.
-func (h *holder) limit(duration time.Duration, lose func(error), release func()) {
+// limit calls revoke after duration. A duration of zero means no limit.
+func (h *holder) limit(duration time.Duration, revoke func(error)) {
 	if duration > 0 {
-		timer := time.AfterFunc(duration, func() {
-			lose(errLimitOver)
-			time.AfterFunc(h.timeToStop, release)
-		})
+		timer := time.AfterFunc(duration, func() { revoke(errLimitOver) })
 		h.triggers = append(h.triggers, timer.Stop)
+	}
+}
+
+// revoker returns a function that ends the hold early. That function calls lose, and then calls
+// release after a further timeToStop.
+func (h *holder) revoker(lose func(error), release func()) func(cause error) {
+	return func(cause error) {
+		lose(cause)
+		time.AfterFunc(h.timeToStop, release)
 	}
 }
 

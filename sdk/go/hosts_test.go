@@ -48,6 +48,7 @@ func (m *fakeMember) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Served-By", m.Listener.Addr().String())
 	w.Header().Set("Served-As", r.Host)
+	w.Header().Set("Resumed", fmt.Sprint(r.TLS != nil && r.TLS.DidResume))
 	fmt.Fprintf(w, `{"id": %q, "keepalive_interval_ms": 100, "client_deadline_ms": 6000}`, path.Base(r.URL.Path))
 }
 
@@ -197,7 +198,7 @@ func TestLocalhostConnectsImmediatelyOverIPv4OrIPv6(t *testing.T) {
 		q := newResolvingClient(t, func(string) string { return "::1 127.0.0.1" }, WithEndpoints("localhost:"+port))
 		e := q.transport.endpoints
 		// Make a single attempt with no timeout.
-		if _, err := q.transport.exchange(t.Context(), e.current(), request{method: "GET", path: "me", header: http.Header{}}, nil); err != nil {
+		if _, err := q.transport.exchange(t.Context(), e.current(), &request{method: "GET", path: "me", header: http.Header{}}, nil); err != nil {
 			t.Errorf("with a member at %s: %v", address, err)
 		}
 		if ring, _ := e.ring(); len(ring) != 1 {
@@ -222,5 +223,19 @@ func TestCertificateCheckAndHostHeaderUseHostname(t *testing.T) {
 	}
 	if _, err := connect("other.test").Request(t.Context(), "GET", "me", nil, nil); !errors.Is(err, ErrInvalid) {
 		t.Errorf("with another name, got the error %v", err)
+	}
+}
+
+func TestNewConnectionResumesTLSSession(t *testing.T) {
+	member := newFakeMember(t, "127.0.0.1:0")
+	member.StartTLS()
+	q := newResolvingClient(t, nil, WithEndpoints(member.URL))
+	q.transport.endpoints.dialer.roots = x509.NewCertPool()
+	q.transport.endpoints.dialer.roots.AddCert(member.Certificate())
+	for _, want := range []string{"false", "true"} {
+		if got := ask(t, q).Get("Resumed"); got != want {
+			t.Errorf("resumed: %s, want %s", got, want)
+		}
+		q.transport.endpoints.closeIdleConnections()
 	}
 }

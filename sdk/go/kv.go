@@ -2,7 +2,6 @@ package quorate
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"iter"
 	"net/http"
@@ -68,7 +67,11 @@ func (kv *KV) Get(ctx context.Context, key string) (*Entry, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	return &document.Entry, nil
+	entry, err := document.entry()
+	if err != nil {
+		return nil, err
+	}
+	return &entry, nil
 }
 
 // Put sets key to value and returns the revision of the write.
@@ -91,19 +94,21 @@ func (kv *KV) Delete(ctx context.Context, key string, options ...WriteOption) er
 // List iterates over the keys that start with prefix, in byte order and as of a single revision. If
 // it yields an error, that's the last item.
 func (kv *KV) List(ctx context.Context, prefix string) iter.Seq2[Entry, error] {
-	firstPage := "kv?encoding=base64&prefix=" + escape(prefix)
+	firstPage := "kv?encoding=base64&limit=1000&prefix=" + escape(prefix)
 	return func(yield func(Entry, error) bool) {
+		var page struct {
+			Items []keyDocument `json:"items"`
+			Next  string        `json:"next_page_token"`
+		}
 		for path := firstPage; ; {
-			var page struct {
-				Items []keyDocument
-				Next  string `json:"next_page_token"`
-			}
+			clear(page.Items) // or decoding would overwrite the values that we've yielded
+			page.Items, page.Next = page.Items[:0], ""
 			if err := kv.client.call(ctx, request{method: "GET", path: path}, &page); err != nil {
 				yield(Entry{}, err)
 				return
 			}
 			for _, item := range page.Items {
-				if !yield(item.Entry, nil) {
+				if entry, err := item.entry(); !yield(entry, err) || err != nil {
 					return
 				}
 			}
@@ -124,21 +129,15 @@ func writeRequest(method, key string, value []byte, options []WriteOption) reque
 
 // keyDocument is how the REST API represents a key, or a change to a key, when it's fetched with
 // encoding=base64.
-type keyDocument Change
+type keyDocument struct {
+	Type        string `json:"type"`
+	Key         string `json:"key"`
+	KeyEncoding string `json:"key_encoding"`
+	Value       []byte `json:"value"`
+	Revision    int64  `json:"mod_revision"`
+}
 
-func (d *keyDocument) UnmarshalJSON(data []byte) error {
-	var fields struct {
-		Type        string
-		Key         string
-		KeyEncoding string `json:"key_encoding"`
-		Value       []byte
-		Revision    int64 `json:"mod_revision"`
-	}
-	if err := json.Unmarshal(data, &fields); err != nil {
-		return err
-	}
-	key, err := decodeBytes(fields.Key, fields.KeyEncoding)
-	d.Entry = Entry{Key: string(key), Value: fields.Value, Revision: fields.Revision}
-	d.IsDeleted = fields.Type == "delete"
-	return err
+func (d keyDocument) entry() (Entry, error) {
+	key, err := decodeText(d.Key, d.KeyEncoding)
+	return Entry{Key: key, Value: d.Value, Revision: d.Revision}, err
 }

@@ -46,11 +46,12 @@ func Meta(meta map[string]any) LockOption {
 // Lock blocks until it acquires the named lock. If you pass [Wait] and the lock doesn't become free
 // in time, it returns [ErrHeld].
 //
-// The lock is granted in request order across clients, and callers that share a client exclude each
-// other too.
+// Callers that share a client exclude each other too. They join the cluster's queue one at a time,
+// so clients take turns, and each client serves its own callers in order.
 //
 // Locks aren't reentrant. A holder that tries to acquire its lock again will block on itself, even
-// if it passes [Handle.Context]. The client logs a warning about this after a third of the TTL.
+// if it passes [Handle.Context]. The client logs a warning when a caller has waited a third of the
+// TTL for a lock that the same client holds.
 func (c *Client) Lock(ctx context.Context, name string, options ...LockOption) (Held, error) {
 	return c.acquire(ctx, lockSpec(name), newLockOptions(options))
 }

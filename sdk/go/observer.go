@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"net/http"
 	"strings"
 	"sync"
 
@@ -59,21 +58,21 @@ func (o *observer) reporter(task string) func(error) {
 	}
 }
 
-// startSpan starts a span and sets traceparent in header, but only if the caller already has a
-// trace to continue.
-func startSpan(ctx context.Context, method, target string, header http.Header) (end func(error)) {
+// startSpan starts a span and sets traceparent in the request, but only if the caller already has
+// a trace to continue.
+func (t *transport) startSpan(ctx context.Context, r *request) (end func(error)) {
 	parent := trace.SpanFromContext(ctx)
 	if !parent.SpanContext().IsValid() {
 		return func(error) {}
 	}
-	path, _, _ := strings.Cut(target, "?")
-	ctx, span := parent.TracerProvider().Tracer("quorate").Start(ctx, "quorate "+method,
+	path, _, _ := strings.Cut(absolutePath(t.namespace, r.path), "?")
+	ctx, span := parent.TracerProvider().Tracer("quorate").Start(ctx, "quorate "+r.method,
 		trace.WithSpanKind(trace.SpanKindClient),
 		trace.WithAttributes(
-			attribute.String("http.request.method", method),
+			attribute.String("http.request.method", r.method),
 			attribute.String("url.path", path),
 		))
-	propagation.TraceContext{}.Inject(ctx, propagation.HeaderCarrier(header))
+	propagation.TraceContext{}.Inject(ctx, propagation.HeaderCarrier(r.header))
 	return func(err error) {
 		// "wait-timeout" is the normal result of each poll during a healthy wait, so it doesn't
 		// count as a span error.

@@ -29,6 +29,7 @@ type clientOptions struct {
 	roundTripper     http.RoundTripper
 	ttl              time.Duration
 	timeout          time.Duration
+	sessionDir       string
 	logger           *slog.Logger
 	onState          func(State)
 	onError          func(error)
@@ -37,13 +38,14 @@ type clientOptions struct {
 func defaultOptions() clientOptions {
 	host, _ := os.Hostname() // the name is only for display
 	o := clientOptions{
-		endpoints: []string{cmp.Or(os.Getenv("QUORATE"), "127.0.0.1:2379")},
-		namespace: os.Getenv("QUORATE_NAMESPACE"),
-		name:      cmp.Or(host, "go"),
-		caFile:    os.Getenv("QUORATE_CA_FILE"),
-		ttl:       30 * time.Second,
-		timeout:   30 * time.Second,
-		logger:    slog.Default(),
+		endpoints:  []string{cmp.Or(os.Getenv("QUORATE"), "127.0.0.1:2379")},
+		namespace:  os.Getenv("QUORATE_NAMESPACE"),
+		name:       cmp.Or(host, "go"),
+		caFile:     os.Getenv("QUORATE_CA_FILE"),
+		sessionDir: os.Getenv("QUORATE_SESSION_DIR"),
+		ttl:        30 * time.Second,
+		timeout:    30 * time.Second,
+		logger:     slog.Default(),
 	}
 	switch os.Getenv(inOrderVariable) {
 	case "true":
@@ -166,6 +168,19 @@ func WithTTL(ttl time.Duration) Option {
 // seconds.
 func WithTimeout(timeout time.Duration) Option {
 	return func(o *clientOptions) { o.timeout = timeout }
+}
+
+// WithSessionDir names a private, local directory that one service's processes share. When one of
+// them dies, a sibling or its replacement closes its session, so that its locks are freed without
+// waiting for the TTL. The default is QUORATE_SESSION_DIR, and an empty path means no directory.
+//
+// Use it for fenced work, since a subprocess or an in-flight write can outlive the process. See
+// docs/recipes/crashes.md.
+//
+// The client creates the directory if it's missing. [New] returns [ErrInvalid] if the absolute path
+// is longer than 70 bytes. Outside Linux, the client logs a warning and ignores the directory.
+func WithSessionDir(path string) Option {
+	return func(o *clientOptions) { o.sessionDir = path }
 }
 
 // WithLogger sets the client's logger. The default is [slog.Default].

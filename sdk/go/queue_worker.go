@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/http"
 	"runtime/debug"
 	"sync"
 	"time"
@@ -48,8 +47,7 @@ func HandlerTimeout(limit time.Duration) WorkOption {
 // OnError is like [WithErrorHook], but only for errors from this worker and its handlers.
 func OnError(hook func(error)) WorkOption { return func(o *workOptions) { o.onError = hook } }
 
-// worker takes messages and runs their handlers. It has at most one take request in flight, and
-// only while a handler slot is free.
+// worker takes messages and runs their handlers.
 type worker struct {
 	workOptions
 	client  *Client
@@ -90,7 +88,7 @@ func (w *worker) start() {
 		if w.prepare != nil {
 			retry(intake, w.report, func() error { return w.prepare(intake) })
 		}
-		repeat(intake, w.report, func() error { return w.dispatch(intake) })
+		newTaker(w).run(intake)
 	})
 	w.client.work.run(func() { _ = w.work.wait(context.Background()) })
 }
@@ -110,81 +108,6 @@ func (w *worker) report(err error) {
 	}
 }
 
-// dispatch polls the queue once, and starts a handler if it gets a message.
-func (w *worker) dispatch(intake context.Context) error {
-	if err := w.freeHandlers.acquire(intake); err != nil {
-		return err
-	}
-	s := w.client.useSession()
-	finish := func() {
-		s.endUse()
-		w.freeHandlers.release()
-	}
-	taken, err := w.take(intake, s)
-	if taken != nil {
-		w.work.run(func() {
-			defer finish()
-			w.handle(s, *taken)
-		})
-		return nil
-	}
-	defer finish()
-	// A take that we aborted while stopping may still have received a message, which we need to
-	// return to the queue.
-	if intake.Err() != nil && s.isOpened() && s.check() == nil {
-		var returning activity
-		returning.run(func() { s.returnAbortedTakes(s.ctx) })
-		returning.waitAtMost(releaseWait)
-	}
-	return err
-}
-
-// take polls for a message, and returns nil if there isn't one.
-func (w *worker) take(ctx context.Context, s *session) (*delivery, error) {
-	// After a missed deadline, the next session backs off before opening, and a call with a
-	// deadline would cut that backoff short. A worker has no caller waiting on it, so we let the
-	// backoff finish before making the call.
-	if err := await(ctx, s.mayOpen); err != nil {
-		return nil, err
-	}
-	inFlight := make(chan struct{})
-	s.locked(func() { s.takes[inFlight] = w.queue })
-	s.hasTakenMessages.Store(true)
-	defer close(inFlight)
-	defer s.locked(func() { delete(s.takes, inFlight) })
-
-	body := object{"session": s.id, "wait": formatDuration(maxPoll)}
-	if w.maxAttempts > 0 {
-		body["max_attempts"] = w.maxAttempts
-	}
-	ctx, cancel := context.WithTimeoutCause(ctx, maxPoll+w.client.options.timeout, ErrUnavailable)
-	defer cancel()
-	r := w.queue.request("POST", "/claims", body)
-	r.poll = maxPoll
-	response, err := s.do(ctx, r)
-	if err != nil || response.Status == http.StatusNoContent {
-		return nil, err
-	}
-	var taken struct {
-		Claim, Message, Value, Encoding string
-		Attempt                         int
-		Token                           int64
-	}
-	if err := response.Decode(&taken); err != nil {
-		return nil, err
-	}
-	value, err := decodeBytes(taken.Value, taken.Encoding)
-	s.client.mu.Lock()
-	defer s.client.mu.Unlock()
-	if err := cmp.Or(err, s.checkLocked()); err != nil {
-		return nil, err
-	}
-	id := deliveryID{w.queue, taken.Claim}
-	s.deliveries[id] = true
-	s.holds.Add(1)
-	return &delivery{id, Message{ID: taken.Message, Value: value, Attempt: taken.Attempt, Token: taken.Token}}, nil
-}
-
 // handle runs the handler and settles the delivery. It blocks until the handler returns, so
 // handlers that outlive their timeout still count toward the Workers limit.
 func (w *worker) handle(s *session, d delivery) {
@@ -193,7 +116,7 @@ func (w *worker) handle(s *session, d delivery) {
 	settle := func(err error) { once.Do(func() { w.settle(s, d, err) }) }
 	h.when(s.ctx, h.signal)
 	h.when(w.handling, h.signal)
-	h.limit(w.timeout, h.signal, func() { settle(errLimitOver) })
+	h.limit(w.timeout, h.revoker(h.signal, func() { settle(errLimitOver) }))
 	err := recovered(func() error { return w.handler(h.ctx, d.message) })
 	// If the handler returned because we signaled it, its work may be unfinished.
 	err = cmp.Or(context.Cause(h.ctx), err)

@@ -66,11 +66,12 @@ func (r *renewal) sendUntilConfirmed(ctx context.Context) {
 	delays := backoff{limit: maxKeepaliveBackoff}
 	for r.isPending() {
 		number, route := r.beginAttempt()
-		response, err := r.transport.exchange(ctx, route, request, nil)
+		sentAt := uptime()
+		response, err := r.transport.exchange(ctx, route, &request, nil)
 		r.endAttempt(number)
 		if err == nil {
 			r.transport.endpoints.endDetour()
-			s.locked(func() { s.lease.confirm(response.sentAt, uptime()) })
+			s.locked(func() { s.lease.confirm(sentAt, uptime()) })
 			s.noteKeepalive(response)
 			if r.isPending() {
 				r.finish()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
-	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
@@ -23,12 +22,7 @@ type Response struct {
 }
 
 // Decode unmarshals the JSON body into result.
-func (r *Response) Decode(result any) error {
-	if err := json.Unmarshal(r.Body, result); err != nil {
-		return fmt.Errorf("quorate: unexpected response: %w", err)
-	}
-	return nil
-}
+func (r *Response) Decode(result any) error { return unexpected(json.Unmarshal(r.Body, result)) }
 
 // Request sends an arbitrary request to the REST API.
 //
@@ -74,6 +68,7 @@ type request struct {
 	logsInLocally bool            // the member checks the password without a quorum
 	isUnpaced     bool            // a lock depends on this request, so retries skip the pacer
 	skipBackoff   <-chan struct{} // interrupts the pacer's delay
+	attemptScope  context.Context // if set, ends a running attempt in place of the call's context
 
 	// The transport sets the fields below.
 	attemptTimeout time.Duration
@@ -152,7 +147,10 @@ func absolutePath(namespace, path string) string {
 	if strings.HasPrefix(path, "/") {
 		return path
 	}
-	collection := path[:strings.IndexAny(path+"/", "/?")]
+	collection := path
+	if end := strings.IndexAny(path, "/?"); end >= 0 {
+		collection = path[:end]
+	}
 	if namespace == "" || slices.Contains(globalCollections, collection) {
 		return "/v1/" + path
 	}

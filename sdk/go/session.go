@@ -15,6 +15,9 @@ import (
 // idleTimeout is how long an unused session stays open in case another call needs it.
 const idleTimeout = time.Minute
 
+// lostQuery makes a session's deletion appear as "abandoned" in the lock history.
+const lostQuery = "?lost=true"
+
 var errUnused = errors.New("quorate: the session is no longer in use")
 
 // session owns claims and deliveries. Its context is canceled before any member can expire it.
@@ -25,12 +28,18 @@ type session struct {
 	end    context.CancelCauseFunc
 	report func(error)
 
+	// These fields are only written while the session opens.
+	exists bool           // a member has confirmed the session
+	scope  string         // identifies the cluster and namespace
+	socket *sessionSocket // nil without a session directory
+
 	// holds counts everything that must finish before the session is deleted: run itself, plus any
 	// handles and handlers that may still be working. Holders only start under the client's mutex,
 	// and only while ctx isn't done.
 	holds            atomic.Int64
 	hasTakenMessages atomic.Bool // true if there may be deliveries
 	isStreaming      atomic.Bool
+	parkableStreams  atomic.Int64 // open connections whose closing withdraws queued claims
 	newestListing    atomic.Pointer[listing]
 
 	mayOpen      chan struct{} // closed once any backoff after a missed deadline ends
@@ -39,6 +48,7 @@ type session struct {
 	skipBackoff  chan struct{} // tells open that a caller has used half its time
 	renewalDue   chan struct{}
 	streamWanted chan struct{} // signaled by a waiting or long-held claim
+	scanWanted   chan struct{} // signaled when someone else holds a lock that we want
 	renewed      chan struct{} // notifies the stream of a keepalive
 	listed       chan struct{} // notifies releaseStrays of a keepalive
 
@@ -64,6 +74,7 @@ func (c *Client) newSession() *session {
 		skipBackoff:  make(chan struct{}, 1),
 		renewalDue:   make(chan struct{}, 1),
 		streamWanted: make(chan struct{}, 1),
+		scanWanted:   make(chan struct{}, 1),
 		renewed:      make(chan struct{}, 1),
 		listed:       make(chan struct{}, 1),
 		claims:       map[string]*claim{},
@@ -196,7 +207,11 @@ func isAbsent(problem Problem) bool {
 
 // request builds a request for the session resource itself.
 func (s *session) request(method, suffix string, body any) request {
-	return request{method: method, path: "sessions/" + s.id + suffix, body: body, isUrgent: true}
+	return sessionRequest(method, s.id, suffix, body)
+}
+
+func sessionRequest(method, id, suffix string, body any) request {
+	return request{method: method, path: "sessions/" + id + suffix, body: body, isUrgent: true}
 }
 
 func (s *session) run() {
@@ -208,10 +223,7 @@ func (s *session) run() {
 	endKeepalives := s.client.transport.endpoints.beginKeepalives()
 
 	var tasks sync.WaitGroup
-	tasks.Go(func() {
-		s.deletePredecessors()
-		close(s.opened)
-	})
+	tasks.Go(func() { s.prepare(&tasks) })
 	tasks.Go(func() { repeat(s.ctx, s.report, s.renewWhenDue) })
 	tasks.Go(func() { repeat(s.ctx, s.report, s.releaseStrays) })
 	tasks.Go(s.watchEvents)
@@ -228,6 +240,24 @@ func (s *session) run() {
 		s.updateClaims(listing{Revision: math.MaxInt64, Complete: true})
 	}
 	tasks.Wait()
+}
+
+// prepare clears away the sessions that this one replaces, and then lets its users in.
+func (s *session) prepare(tasks *sync.WaitGroup) {
+	if err := s.joinSessionDir(); err != nil {
+		s.end(err)
+		return
+	}
+	s.deletePredecessors()
+	if s.socket != nil {
+		scanned := make(chan struct{})
+		tasks.Go(func() { s.scanForDeadProcesses(scanned) })
+		select {
+		case <-scanned:
+		case <-s.skipBackoff: // a deletion that keeps failing mustn't fail a call
+		}
+	}
+	close(s.opened)
 }
 
 // endHold drops a hold, and deletes the session if that was the last one. We can't delete it any
@@ -252,7 +282,7 @@ func (s *session) open() error {
 
 	lease := lease{sent: uptime()}
 	var opened struct {
-		ID         string
+		ID, Scope  string
 		IntervalMS int64 `json:"keepalive_interval_ms"`
 		DeadlineMS int64 `json:"client_deadline_ms"`
 	}
@@ -276,6 +306,7 @@ func (s *session) open() error {
 		}
 		lease.sent = response.sentAt
 	}
+	s.exists, s.scope = true, opened.Scope
 	s.locked(func() {
 		s.lease = lease
 		s.client.reopenAt = time.Time{}
@@ -287,7 +318,11 @@ func (s *session) open() error {
 // expire.
 func (s *session) delete() {
 	defer close(s.closed)
-	if !s.isOpened() || context.Cause(s.ctx) == errSessionEnded {
+	if s.socket != nil {
+		// The socket goes last, so if we exit first, another process can finish the deletion.
+		defer s.socket.remove()
+	}
+	if !s.exists || context.Cause(s.ctx) == errSessionEnded {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), s.client.options.ttl)
@@ -302,7 +337,7 @@ func (s *session) delete() {
 	}
 	query := ""
 	if s.hasMissedDeadline() {
-		query = "?lost=true"
+		query = lostQuery
 	}
 	deletion := s.request("DELETE", query, nil)
 	s.sendUntilConfirmed(ctx, deletion, isAbsent)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"sync"
 )
 
 // listing is a member's view of a session at some revision. It comes from a keepalive response, the
@@ -51,7 +52,7 @@ func (s *session) updateClaims(l listing) {
 // keepalive.
 func (s *session) noteKeepalive(response *Response) {
 	var l listing
-	if err := response.Decode(&l); err != nil {
+	if err := decodeJSON(response.Body, &l); err != nil {
 		s.report(err)
 		return
 	}
@@ -111,11 +112,16 @@ func (s *session) returnAbortedTakes(ctx context.Context) {
 }
 
 func (s *session) returnStrayDeliveries(ctx context.Context, l listing) {
+	// A stopped worker can leave one for each of its takes, and it only waits briefly for them.
+	var returning sync.WaitGroup
 	for _, delivery := range l.Deliveries {
-		if s.isStray(ctx, delivery) {
-			s.releaseStray(ctx, delivery.nack(object{"unhandled": true}))
-		}
+		returning.Go(func() {
+			if s.isStray(ctx, delivery) {
+				s.releaseStray(ctx, delivery.nack(object{"unhandled": true}))
+			}
+		})
 	}
+	returning.Wait()
 }
 
 func (s *session) releaseStray(ctx context.Context, r request) {

@@ -1,7 +1,6 @@
 package quorate
 
 import (
-	"encoding/json"
 	"strings"
 	"time"
 )
@@ -15,8 +14,8 @@ const (
 
 // watchEvents opens the session's stream on demand and then keeps it open.
 //
-// The stream costs a connection, and its only benefit is that we hear about grants and losses
-// sooner than we would from a keepalive. We therefore never open it for a session that only has
+// The stream tells us about grants and losses sooner than a keepalive would, and tells the member
+// if we crash while waiting. It costs a connection, so we never open it for a session that only has
 // short, uncontended locks.
 func (s *session) watchEvents() {
 	if await(s.ctx, s.streamWanted) != nil {
@@ -27,7 +26,7 @@ func (s *session) watchEvents() {
 	for s.check() == nil {
 		// A member sends at least two lines within this period.
 		events.silence = min(s.currentLease().span, maxSessionSilence)
-		events.read(s.ctx, func(event Event) error {
+		isReplaced := s.readEvents(events, func(event Event) error {
 			s.isStreaming.Store(true)
 			delays.reset()
 			if err := s.handleEvent(event); err != nil {
@@ -37,7 +36,9 @@ func (s *session) watchEvents() {
 		})
 		s.isStreaming.Store(false)
 		sleep(s.ctx, delays.next(), nil)
-		s.awaitReconnect()
+		if !isReplaced {
+			s.awaitReconnect()
+		}
 	}
 }
 
@@ -74,13 +75,13 @@ func (s *session) handleEvent(event Event) error {
 		s.locked(func() { s.loseLocked(errSessionEnded) })
 	case "session":
 		var l listing
-		if err := json.Unmarshal(event.Data, &l); err != nil {
+		if err := decodeJSON(event.Data, &l); err != nil {
 			return err
 		}
 		s.updateClaims(l)
 	case "granted", "lost":
 		var data listedClaim
-		if err := json.Unmarshal(event.Data, &data); err != nil {
+		if err := decodeJSON(event.Data, &data); err != nil {
 			return err
 		}
 		s.locked(func() { s.updateClaimLocked(event.Name, data) })

@@ -2,12 +2,13 @@ package quorate
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptrace"
-	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -16,6 +17,7 @@ const (
 	maxShortRequests    = 64
 	firstAttemptTimeout = 3 * time.Second // doubles after each timeout
 	maxAttemptTimeout   = time.Minute
+	maxPreallocation    = 4 << 20 // for a response body, whatever length it declares
 	slowAttempt         = 250 * time.Millisecond
 )
 
@@ -60,7 +62,7 @@ func (t *transport) fetch(ctx context.Context, r request, result any) error {
 	if err != nil || result == nil || response.Status == http.StatusNoContent {
 		return err
 	}
-	return response.Decode(result)
+	return decodeJSON(response.Body, result)
 }
 
 func (t *transport) do(ctx context.Context, r request) (response *Response, err error) {
@@ -68,14 +70,15 @@ func (t *transport) do(ctx context.Context, r request) (response *Response, err 
 	if r.header, body, err = r.encode(); err != nil {
 		return nil, err
 	}
-	endSpan := startSpan(ctx, r.method, absolutePath(t.namespace, r.path), r.header)
+	endSpan := t.startSpan(ctx, &r)
 	defer func() { endSpan(err) }()
 
-	r.attemptTimeout = t.pacer.firstTimeout(uptime())
 	delays := backoff{limit: maxRequestBackoff}
 	var last error
 	for ctx.Err() == nil {
-		r.mayBeSent = new(atomic.Bool)
+		if r.isWrite() {
+			r.mayBeSent = new(atomic.Bool)
+		}
 		response, next, err := t.attempt(ctx, &r, body)
 		switch {
 		case err == nil:
@@ -116,20 +119,23 @@ func (t *transport) attempt(ctx context.Context, r *request, body []byte) (*Resp
 	if r.endpoint != nil {
 		route = t.endpoints.routeTo(r.endpoint)
 	}
+	sentAt := uptime()
+	if r.attemptTimeout == 0 {
+		r.attemptTimeout = t.pacer.firstTimeout(sentAt)
+	}
 	call := ctx
-	ctx, cancel := r.attemptContext(ctx)
+	ctx, cancel := r.attemptContext(cmp.Or(r.attemptScope, call))
 	defer cancel()
 	if r.poll > 0 && route.isAtCurrent() {
 		ctx, cancel = bind(ctx, route.selection.polls)
 		defer cancel()
 	}
-	sentAt := uptime()
-	response, err := t.exchange(ctx, route, *r, body)
+	response, err := t.exchange(ctx, route, r, body)
 	if now := uptime(); r.poll == 0 && (err == nil || problemIn(err).Code != "") {
 		t.pacer.noteResponse(now-sentAt, now)
 	}
 	if err == nil {
-		r.lastFailure = failure{}
+		r.lastFailure, response.sentAt = failure{}, sentAt
 		return response, 0, nil
 	}
 	// If the caller's deadline passed, treat that as the endpoint timing out. Otherwise, a call
@@ -145,13 +151,14 @@ func (t *transport) attempt(ctx context.Context, r *request, body []byte) (*Resp
 // attemptContext returns a context that's canceled with errNoResponse when the attempt times out.
 // The exception is an unrepeatable request that has already been sent. Such a request keeps
 // waiting, because giving up on a slow response would fail the whole call.
-func (r request) attemptContext(ctx context.Context) (context.Context, context.CancelFunc) {
+func (r *request) attemptContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	if r.kind != unrepeatable {
 		return context.WithTimeoutCause(ctx, r.attemptTimeout+r.poll, errNoResponse)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
+	mayBeSent := r.mayBeSent
 	timer := time.AfterFunc(r.attemptTimeout, func() {
-		if !r.mayBeSent.Load() {
+		if !mayBeSent.Load() {
 			cancel(errNoResponse)
 		}
 	})
@@ -162,39 +169,28 @@ func (r request) attemptContext(ctx context.Context) (context.Context, context.C
 }
 
 // exchange makes a single attempt, with no timeout of its own.
-func (t *transport) exchange(ctx context.Context, route route, r request, body []byte) (*Response, error) {
-	sentAt := uptime()
+func (t *transport) exchange(ctx context.Context, route route, r *request, body []byte) (*Response, error) {
 	response, err := t.open(ctx, route, r, body)
 	if err != nil {
 		return nil, err
 	}
 	defer response.Body.Close()
-	content, err := io.ReadAll(response.Body)
-	if err != nil {
+	var content bytes.Buffer
+	if length := response.ContentLength; length > bytes.MinRead {
+		content.Grow(int(min(length, maxPreallocation)) + bytes.MinRead)
+	}
+	if _, err := content.ReadFrom(response.Body); err != nil {
 		return nil, connectionFailure(ctx, err)
 	}
-	return &Response{Status: response.StatusCode, Header: response.Header, Body: content, sentAt: sentAt}, nil
+	return &Response{Status: response.StatusCode, Header: response.Header, Body: content.Bytes()}, nil
 }
 
 // open makes a single attempt. It only returns a response if the attempt succeeded, and leaves the
 // body unread.
-func (t *transport) open(ctx context.Context, route route, r request, body []byte) (*http.Response, error) {
-	target := route.host.url + absolutePath(t.namespace, r.path)
-	outgoing, err := http.NewRequestWithContext(ctx, r.method, target, bytes.NewReader(body))
+func (t *transport) open(ctx context.Context, route route, r *request, body []byte) (*http.Response, error) {
+	outgoing, err := t.newOutgoing(ctx, route, r, body)
 	if err != nil {
-		return nil, invalid("%v", err)
-	}
-	outgoing.Header = r.header.Clone()
-	if r.kind != unrepeatable {
-		// This header never goes on the wire. It lets net/http retry immediately if a reused
-		// connection closes before the response starts, for example because a proxy thought the
-		// connection was idle.
-		outgoing.Header["X-Idempotency-Key"] = nil
-	} else if t.endpoints.dialer.custom != nil || r.header["Idempotency-Key"] != nil || r.header["X-Idempotency-Key"] != nil {
-		// net/http retries requests that have one of these headers, and over HTTP/2 it retries any
-		// request after certain resets. The only way to prevent that is to give it a body that
-		// can't be rewound.
-		outgoing.Body, outgoing.GetBody = io.NopCloser(bytes.NewReader(body)), nil
+		return nil, err
 	}
 	var token *string
 	if r.path != loginPath && t.credentials.source != nil {
@@ -211,9 +207,9 @@ func (t *transport) open(ctx context.Context, route route, r request, body []byt
 		client = &route.streams
 	}
 	if r.mayBeSent != nil {
-		outgoing = outgoing.WithContext(traceSending(ctx, r.mayBeSent))
+		r.mayBeSent.Store(true)
 	}
-	response, err := send(client, outgoing)
+	response, err := client.Do(outgoing)
 	if err != nil {
 		return nil, connectionFailure(ctx, err)
 	}
@@ -232,13 +228,46 @@ func (t *transport) open(ctx context.Context, route route, r request, body []byt
 	return nil, f
 }
 
-// traceSending sets mayBeSent to false only while the request is waiting for its first connection.
-// This means that the flag stays true if a custom transport doesn't call the trace hooks.
+// newOutgoing builds one attempt's HTTP request, apart from its access token.
+func (t *transport) newOutgoing(ctx context.Context, route route, r *request, body []byte) (*http.Request, error) {
+	ctx = withAttempt(ctx)
+	if r.mayBeSent != nil {
+		ctx = traceSending(ctx, r.mayBeSent)
+	}
+	var content io.Reader = http.NoBody
+	if len(body) > 0 {
+		content = bytes.NewReader(body)
+	}
+	outgoing, err := http.NewRequestWithContext(ctx, r.method, route.host.url+absolutePath(t.namespace, r.path), content)
+	if err != nil {
+		return nil, invalid("%v", err)
+	}
+	outgoing.Header["User-Agent"] = nil // members ignore it, so leave out the default
+	maps.Copy(outgoing.Header, r.header)
+	if r.kind != unrepeatable {
+		// This header never goes on the wire. It lets net/http retry immediately if a reused
+		// connection closes before the response starts, for example because a proxy thought the
+		// connection was idle.
+		outgoing.Header["X-Idempotency-Key"] = nil
+	} else if t.endpoints.dialer.custom != nil || r.header["Idempotency-Key"] != nil || r.header["X-Idempotency-Key"] != nil {
+		// net/http retries requests that have one of these headers, and over HTTP/2 it retries any
+		// request after certain resets. The only way to prevent that is to give it a body that
+		// can't be rewound.
+		outgoing.Body, outgoing.GetBody = io.NopCloser(bytes.NewReader(body)), nil
+	}
+	return outgoing, nil
+}
+
+// traceSending clears mayBeSent while the request is waiting for its first connection. The sender
+// sets the flag beforehand, so it stays set if a custom transport doesn't call the trace hooks.
 func traceSending(ctx context.Context, mayBeSent *atomic.Bool) context.Context {
-	mayBeSent.Store(true)
-	onFirstWait := sync.OnceFunc(func() { mayBeSent.Store(false) })
+	var hasWaited atomic.Bool
 	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		GetConn: func(string) { onFirstWait() },
+		GetConn: func(string) {
+			if !hasWaited.Swap(true) {
+				mayBeSent.Store(false)
+			}
+		},
 		GotConn: func(httptrace.GotConnInfo) { mayBeSent.Store(true) },
 	})
 }

@@ -2,7 +2,6 @@ package quorate
 
 import (
 	"context"
-	"encoding/json"
 	"iter"
 	"maps"
 	"slices"
@@ -36,11 +35,15 @@ func (w *watcher) decode(event Event) ([]Change, error) {
 		Revision       int64
 		Items, Changes []keyDocument
 	}
-	if err := json.Unmarshal(event.Data, &data); err != nil {
+	if err := decodeJSON(event.Data, &data); err != nil {
 		return nil, err
 	}
 	for _, document := range append(data.Items, data.Changes...) {
-		w.parts = append(w.parts, Change(document))
+		entry, err := document.entry()
+		if err != nil {
+			return nil, err
+		}
+		w.parts = append(w.parts, Change{Entry: entry, IsDeleted: document.Type == "delete"})
 	}
 	if event.Name == "part" {
 		return nil, nil

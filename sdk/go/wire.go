@@ -2,12 +2,18 @@ package quorate
 
 import (
 	"encoding/base64"
+	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"fmt"
 	"net/url"
 	"path"
 	"strings"
 	"time"
 )
+
+// singlePass has the rules of encoding/json, except that it doesn't validate the whole input before
+// it starts to decode.
+var singlePass = jsonv2.JoinOptions(json.DefaultOptionsV1(), json.ReportErrorsWithLegacySemantics(false))
 
 // object is a JSON request body.
 type object map[string]any
@@ -69,9 +75,24 @@ func formatDuration(d time.Duration) string {
 	return fmt.Sprintf("%dms", (d + time.Millisecond - 1).Milliseconds())
 }
 
-func decodeBytes(text, encoding string) ([]byte, error) {
-	if encoding == "base64" {
-		return base64.StdEncoding.DecodeString(text)
+// decodeJSON decodes what a member sent into one of our own types. The application's types go
+// through [json.Unmarshal], whose errors it may inspect.
+func decodeJSON(data []byte, result any) error {
+	return unexpected(jsonv2.Unmarshal(data, result, singlePass))
+}
+
+func unexpected(decodingErr error) error {
+	if decodingErr == nil {
+		return nil
 	}
-	return []byte(text), nil
+	return fmt.Errorf("quorate: unexpected response: %w", decodingErr)
+}
+
+// decodeText undoes the encoding that a member applies to text that may not be UTF-8.
+func decodeText(text, encoding string) (string, error) {
+	if encoding != "base64" {
+		return text, nil
+	}
+	decoded, err := base64.StdEncoding.DecodeString(text)
+	return string(decoded), unexpected(err)
 }

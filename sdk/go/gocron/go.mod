@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2
-	quorate/sdk/go v0.1.0
+	quorate/sdk/go v0.2.0
 )
 
 require (

@@ -82,6 +82,7 @@ func (m *Member) Client(options ...quorate.Option) *quorate.Client {
 		quorate.WithNamespace(""),
 		quorate.WithToken(nil),
 		quorate.WithCAFile(""),
+		quorate.WithSessionDir(""),
 		quorate.WithTTL(timeout),
 		quorate.WithTimeout(timeout),
 	}, options...)...)

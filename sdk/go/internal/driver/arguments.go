@@ -6,12 +6,16 @@ import (
 	"fmt"
 	"iter"
 	"os"
+	"strings"
 	"time"
 
 	quorate "quorate/sdk/go"
 )
 
-var errRejected = errors.New("refused")
+var (
+	errRejected = errors.New("refused")
+	errSick     = errors.New("sick")
+)
 
 func (c *call) open() (err error) {
 	options := []quorate.Option{
@@ -31,6 +35,9 @@ func (c *call) open() (err error) {
 	}
 	if c.CA != "" {
 		options = append(options, quorate.WithCAFile(c.CA))
+	}
+	if c.SessionDir != nil {
+		options = append(options, quorate.WithSessionDir(*c.SessionDir))
 	}
 	if c.TTL != 0 {
 		options = append(options, quorate.WithTTL(c.TTL.duration()))
@@ -100,6 +107,26 @@ func leaderFields(leader *quorate.Holder) fields {
 	return fields{"value": leader.Value, "name": leader.Name, "token": leader.Token}
 }
 
+func (c *call) runOptions() []quorate.RunOption {
+	path, hasHealth := c.Health.(string)
+	if !hasHealth {
+		return nil
+	}
+	// The check ignores its context, like one that is really stuck.
+	return []quorate.RunOption{quorate.Health(func(context.Context) error {
+		for {
+			content, err := os.ReadFile(path)
+			if err != nil {
+				return nil
+			}
+			if !strings.Contains(string(content), "hang") {
+				return errSick
+			}
+			time.Sleep(20 * time.Millisecond)
+		}
+	})}
+}
+
 func (c *call) workOptions() []quorate.WorkOption {
 	options := []quorate.WorkOption{
 		quorate.Workers(max(c.Workers, 1)),
@@ -159,10 +186,10 @@ func (c *call) configOptions() []quorate.ConfigOption {
 	if c.ApplyTimeout != 0 {
 		options = append(options, quorate.ApplyTimeout(c.ApplyTimeout.duration()))
 	}
-	if c.Health {
+	if c.Health == true {
 		options = append(options, quorate.Health(func(context.Context) error {
 			if c.hasGateFile() {
-				return errors.New("sick")
+				return errSick
 			}
 			return nil
 		}))

@@ -84,7 +84,7 @@ var commands = map[string]func(*call) error{
 				c.workOn()
 			}
 			return c.reply(nil, "deposed", nil)
-		})
+		}, c.runOptions()...)
 	},
 	"leader": func(c *call) error {
 		leader, err := c.q.Election(c.Name).Leader(c.ctx)

@@ -31,9 +31,9 @@ type command struct {
 	Key, Prefix, Fence, Action                 string
 	Limit, Permits, Count, Workers, Jobs       int
 	Round                                      *int
-	Secrets, Health, Stubborn                  bool
+	Secrets, Stubborn                          bool
 	By, Due                                    int64
-	Value, Body, Model                         any
+	Value, Body, Model, Health                 any
 	Data                                       []byte
 	Meta, Values                               map[string]any
 	TTL, Timeout, Delay                        seconds
@@ -46,6 +46,7 @@ type command struct {
 	IdempotencyKey   *string `json:"idempotency_key"`
 	IfRevision       *int64  `json:"if_revision"`
 	MaxAttempts      int     `json:"max_attempts"`
+	SessionDir       *string `json:"session_dir"`
 	TimeZone         string  `json:"time_zone"`
 	TokenFile        string  `json:"token_file"`
 }
