@@ -3,7 +3,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>quorate</groupId>
   <artifactId>quorate-parent</artifactId>
-  <version>0.1.0</version>
+  <version>0.2.0</version>
   <packaging>pom</packaging>
   <name>Quorate for Java</name>
   <description>Java client and integrations for Quorate, a coordination service</description>

@@ -5,7 +5,7 @@
   <parent>
     <groupId>quorate</groupId>
     <artifactId>quorate-parent</artifactId>
-    <version>0.1.0</version>
+    <version>0.2.0</version>
   </parent>
   <artifactId>quorate-testing</artifactId>
   <name>Quorate test helper</name>

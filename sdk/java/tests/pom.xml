@@ -5,7 +5,7 @@
   <parent>
     <groupId>quorate</groupId>
     <artifactId>quorate-parent</artifactId>
-    <version>0.1.0</version>
+    <version>0.2.0</version>
   </parent>
   <artifactId>quorate-tests</artifactId>
   <description>Tests for all Java modules, plus the driver for the shared SDK scenarios</description>

@@ -44,7 +44,33 @@ public interface Election {
    *     The client interrupts its thread at that point: when leadership is lost, the worker starts
    *     stopping, or the client starts closing.
    */
-  Worker run(String value, Handler<Term> lead);
+  default Worker run(String value, Handler<Term> lead) {
+    return run(value, lead, (HealthCheck) null);
+  }
+
+  /**
+   * Like {@link #run(String, Handler)}, but gives up leadership if the leader becomes unhealthy.
+   *
+   * <p>The client calls {@code health} about once per second throughout each term, on another
+   * thread. The check may spend a total of 10 seconds failing or hanging, and each pass takes 0.1
+   * seconds off the time spent so far. After that, the client ends the term and passes the failure
+   * to the {@linkplain Quorate.Builder#onError error listener}. It resigns when {@code lead}
+   * returns, or after a third of the TTL <b>even if {@code lead} is still running</b>.
+   *
+   * <p>The client campaigns again once {@code lead} has returned and a new check has passed. Calls
+   * never overlap, so one that hangs forever keeps this candidate out of the election.
+   *
+   * @param health a check that fails by throwing, or null for none
+   */
+  Worker run(String value, Handler<Term> lead, HealthCheck health);
+
+  /**
+   * Like {@link #run(String, Handler, HealthCheck)}, but the check can also fail by returning
+   * false.
+   */
+  default Worker run(String value, Handler<Term> lead, HealthCheck.Condition health) {
+    return run(value, lead, (HealthCheck) health);
+  }
 
   /** Returns the current leader, or empty if there is none. */
   Optional<Leader> leader();

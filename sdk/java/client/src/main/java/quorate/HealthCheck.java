@@ -1,7 +1,8 @@
 package quorate;
 
 /**
- * Checks that a service works with its configuration. See {@link ConfigOptions#health()}. A check
+ * Checks that a service works with its {@linkplain ConfigOptions#health() configuration}, or that a
+ * {@linkplain Election#run(String, Handler, HealthCheck) leader} is still doing its job. A check
  * that returns a boolean is a {@link Condition}.
  */
 @FunctionalInterface

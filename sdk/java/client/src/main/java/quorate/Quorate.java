@@ -396,14 +396,28 @@ public interface Quorate extends AutoCloseable {
     /**
      * Sets how long a session lasts after its last keepalive. Defaults to 30 seconds.
      *
-     * <p>A process that crashes keeps its locks for up to this long. A running holder loses its
-     * locks once two thirds of the TTL have passed since it sent its last confirmed keepalive. This
-     * means that it survives any outage shorter than a third of the TTL.
+     * <p>A process that crashes keeps its locks for up to this long, unless you set {@link
+     * #sessionDir}. A running holder loses its locks once two thirds of the TTL have passed since
+     * it sent its last confirmed keepalive. This means that it survives any outage shorter than a
+     * third of the TTL.
      */
     Builder ttl(Duration ttl);
 
     /** Sets the timeout for calls that don't have a maximum wait. Defaults to 30 seconds. */
     Builder timeout(Duration timeout);
+
+    /**
+     * Sets a private, local directory that this service's processes share. If one of them crashes,
+     * its replacement or a waiting sibling releases its locks without waiting for the TTL. Defaults
+     * to {@code QUORATE_SESSION_DIR}. Pass null or an empty path to use no directory.
+     *
+     * <p>Subprocesses and in-flight writes can outlive a crash, so use this with fenced work. See
+     * {@code docs/recipes/crashes.md}.
+     *
+     * <p>The client creates the directory if it's missing. Its absolute path can be at most 70
+     * bytes long. Outside Linux, the client logs a warning and ignores the directory.
+     */
+    Builder sessionDir(Path directory);
 
     /**
      * Sets a listener for connection state changes. The changes are delivered in order, on one of
@@ -417,8 +431,8 @@ public interface Quorate extends AutoCloseable {
     /**
      * Builds the client, which doesn't connect until it's first used.
      *
-     * @throws IllegalArgumentException if an endpoint or the CA file is invalid, or if the client
-     *     would use a {@code QUORATE_TOKEN} that's empty or malformed
+     * @throws IllegalArgumentException if an endpoint, the CA file, or the session directory is
+     *     invalid, or if the client would use a {@code QUORATE_TOKEN} that's empty or malformed
      */
     Quorate build();
   }

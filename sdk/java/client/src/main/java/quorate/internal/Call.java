@@ -61,6 +61,11 @@ record Call(long waitEnd, long deadline, Signal stop) {
     return deadline - Clock.now();
   }
 
+  /** Returns the time at which half of the remaining time will have passed. */
+  long halfway() {
+    return deadline - remainingMs() / 2;
+  }
+
   boolean mayWait() {
     return Clock.now() < waitEnd;
   }

@@ -1,5 +1,6 @@
 package quorate.internal;
 
+import java.math.BigDecimal;
 import java.util.HexFormat;
 import java.util.Map;
 import java.util.Optional;
@@ -8,6 +9,7 @@ import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicBoolean;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
+import quorate.LockHeldException;
 import quorate.LockLostException;
 import quorate.ProblemException;
 
@@ -31,6 +33,7 @@ final class Claim extends Hold {
   private volatile CompletableFuture<Void> decided = new CompletableFuture<>();
   private long newestGrant;
   private long newestLoss;
+  private boolean hasLoggedNesting;
   private boolean hasLoggedWait;
   private String resourcePath;
   private volatile boolean mayExist;
@@ -79,8 +82,17 @@ final class Claim extends Hold {
     return grantedAt;
   }
 
+  boolean isUndecided() {
+    return !isGranted() && !ended.isFired();
+  }
+
   boolean isQueued() {
     return createRevision != 0 && isUndecided();
+  }
+
+  /** After a failed acquisition, returns whether the claim was dropped from a live session. */
+  boolean hasLostPlace() {
+    return createRevision != 0 && !isGranted() && session.isAlive();
   }
 
   /**
@@ -189,6 +201,9 @@ final class Claim extends Hold {
       Optional<Exchange> response = session.send(request, call);
       mayExist = true;
       return response.map(Exchange::document);
+    } catch (LockHeldException e) {
+      session.suspectDeadHolder();
+      throw e;
     } catch (ProblemException e) {
       Transport.rethrowUnless(e, "claim-lost");
       mayExist = true;
@@ -217,7 +232,7 @@ final class Claim extends Hold {
     long intervalMs = session.lifetime().intervalMs;
     // A future holds on to its listeners, so we use a new one for each wait.
     for (decided = new CompletableFuture<>(); isUndecided(); decided = new CompletableFuture<>()) {
-      hasLoggedWait = hasLoggedWait || core.locks.warnIfNested(resource);
+      hasLoggedNesting = hasLoggedNesting || core.locks.warnIfNested(resource);
       session.stream.start();
       boolean isDecided = call.await(decided, Math.min(call.waitEnd(), Clock.now() + intervalMs));
       if (isDecided || !call.mayWait()) {
@@ -226,8 +241,9 @@ final class Claim extends Hold {
       if (!hasLoggedWait && core.locks.holdsOf(resource).findAny().isPresent()) {
         hasLoggedWait = true;
         LOG.warn(
-            "Still waiting for {}, which this process already holds; locks are not reentrant",
-            resource);
+            "still waiting for lock \"{}\" after {}s; it is held in this process",
+            resource.name(),
+            BigDecimal.valueOf(intervalMs, 3).stripTrailingZeros().toPlainString());
       }
       if (!session.stream.isConnected()) {
         return;
@@ -237,10 +253,6 @@ final class Claim extends Hold {
 
   private boolean isGranted() {
     return grantedAt != Clock.NEVER;
-  }
-
-  private boolean isUndecided() {
-    return !isGranted() && !ended.isFired();
   }
 
   private void forget() {

@@ -31,7 +31,7 @@ final class ConfigApplier<T> {
   private volatile Release newest = Release.absent(0);
   private volatile CompletableFuture<Void> changed = new CompletableFuture<>();
   private volatile CompletableFuture<Void> idle = CompletableFuture.completedFuture(null);
-  private volatile Optional<HealthChecks> checks = Optional.empty();
+  private volatile Optional<ReleaseHealth> checks = Optional.empty();
 
   /** The last release offered to the application, even if it was rejected. */
   private Release last = Release.absent(0);
@@ -133,7 +133,7 @@ final class ConfigApplier<T> {
   }
 
   void stopChecks() {
-    checks.ifPresent(HealthChecks::stop);
+    checks.ifPresent(ReleaseHealth::stop);
   }
 
   /**
@@ -251,7 +251,7 @@ final class ConfigApplier<T> {
       context.reports().applied(release.version());
       return;
     }
-    var next = new HealthChecks(context, release.version(), stop.child());
+    var next = new ReleaseHealth(context, release.version(), stop.child());
     checks = Optional.of(next);
     next.start(deadline);
   }

@@ -29,6 +29,9 @@ record ConfigNode(String name, List<Entry> entries) {
   /** One way to divide an entry into a map key or field name, and a remainder. */
   private record Reading(String key, Entry rest) {}
 
+  /** The readings of one member in a map of records, and the first key that a field follows. */
+  private record Choice(List<Reading> readings, Optional<String> keyBeforeField) {}
+
   /** A record's normalized field names, and the length of the longest one. */
   private record Wanted(Set<String> names, int longest) {
     static Wanted of(List<String> fields) {
@@ -69,7 +72,8 @@ record ConfigNode(String name, List<Entry> entries) {
       while (!rest.path.isEmpty()) {
         rest = rest.split().rest;
         String key = path.substring(0, path.length() - rest.path.length());
-        readings.add(new Reading(rest.path.isEmpty() ? key : key.replaceFirst("\\.\\z", ""), rest));
+        boolean endsInSeparator = !rest.path.isEmpty() && key.endsWith(".");
+        readings.add(new Reading(endsInSeparator ? key.substring(0, key.length() - 1) : key, rest));
       }
       return Stream.of(readings);
     }
@@ -167,11 +171,11 @@ record ConfigNode(String name, List<Entry> entries) {
   /** Returns the members of a map of records, whose keys end just before a field. */
   Map<String, ConfigNode> recordMembers(List<String> fields) {
     Wanted wanted = Wanted.of(fields);
+    List<Choice> choices =
+        readings().map(each -> new Choice(each, keyBeforeField(each, wanted))).toList();
     Set<String> keys =
-        readings()
-            .flatMap(each -> keyBeforeField(each, wanted).stream())
-            .collect(Collectors.toSet());
-    return group(readings().map(each -> choose(each, keys, wanted)));
+        choices.stream().flatMap(each -> each.keyBeforeField.stream()).collect(Collectors.toSet());
+    return group(choices.stream().map(each -> choose(each, keys)));
   }
 
   /** Returns a node for each of the fields, using one pass over the entries. */
@@ -225,12 +229,13 @@ record ConfigNode(String name, List<Entry> entries) {
         .findFirst();
   }
 
-  private Reading choose(List<Reading> readings, Set<String> keys, Wanted wanted) {
+  private Reading choose(Choice choice, Set<String> keys) {
+    List<Reading> readings = choice.readings;
     for (Reading reading : readings) {
       if (!keys.contains(reading.key)) {
         continue;
       }
-      if (keyBeforeField(readings, wanted).orElse(reading.key).equals(reading.key)) {
+      if (choice.keyBeforeField.orElse(reading.key).equals(reading.key)) {
         return reading;
       }
       throw invalid(

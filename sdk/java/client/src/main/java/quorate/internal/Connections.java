@@ -41,6 +41,7 @@ final class Connections {
   final Set<Exchange> exchanges = ConcurrentHashMap.newKeySet();
   final Reconnects reconnects = new Reconnects(Clock::now);
 
+  private final Background background;
   private final PoolingHttpClientConnectionManager pool;
   private final CloseableHttpClient http;
 
@@ -56,6 +57,7 @@ final class Connections {
   private final ThreadLocal<ConnectionConfig> settings = new ThreadLocal<>();
 
   Connections(SSLContext tls, Background background, Signal disconnected) {
+    this.background = background;
     pool = newPool(tls, background, disconnected);
     pool.setConnectionConfigResolver(
         route -> Objects.requireNonNullElse(settings.get(), ConnectionConfig.DEFAULT));
@@ -74,6 +76,10 @@ final class Connections {
   CloseableHttpClient clientFor(Request request) {
     settings.set(request.isAtMostOnce() ? CHECKED : null);
     return request.isStream() ? streams : http;
+  }
+
+  Relay newRelay() {
+    return new Relay(background);
   }
 
   /** Closes idle connections, forcing the next request to open a new one. */

@@ -1,5 +1,6 @@
 package quorate.internal;
 
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
@@ -13,14 +14,11 @@ import quorate.ClosedException;
 /** Holds the state that a client's recipes share, and shuts everything down in the right order. */
 final class Core {
   /** The options that still matter after the client has been built. */
-  record Options(String name, Duration ttl, Duration timeout) {
+  record Options(String name, Duration ttl, Duration timeout, Path sessionDir) {
     Json sessionBody() {
       return new Json().put("name", name).put("ttl", Clock.format(ttl));
     }
   }
-
-  /** Long enough to try a second member. */
-  private static final long DELETE_SESSIONS_MS = 5000;
 
   /** Fires when the drain starts. */
   final Signal closing = new Signal();
@@ -41,6 +39,9 @@ final class Core {
   final Locks locks = new Locks(this);
   final Set<DefaultSettings<?>> settings = ConcurrentHashMap.newKeySet();
 
+  /** Null if the client doesn't have one. */
+  final SessionDirectory sessionDirectory;
+
   /** The limit that this client last declared for each semaphore. */
   final Map<Resource, Integer> declaredLimits = new ConcurrentHashMap<>();
 
@@ -58,6 +59,8 @@ final class Core {
       Background background) {
     this.options = options;
     this.background = background;
+    sessionDirectory =
+        options.sessionDir == null ? null : new SessionDirectory(this, options.sessionDir);
     var connections = new Connections(tls, background, disconnected);
     transport = new Transport(endpoints, connections, credentials, background);
     if (endpoints.isInOrder) {
@@ -159,7 +162,7 @@ final class Core {
   private List<Hold> awaitReleases(long end) {
     forEachWork(work -> Call.awaitQuietly(work.done(), end));
     List<Hold> left = sessions.holds().toList();
-    Call.awaitQuietly(sessions.pendingDeletions(), Clock.now() + DELETE_SESSIONS_MS);
+    Call.awaitQuietly(sessions.pendingDeletions(), Clock.now() + Session.DELETION_WAIT_MS);
     return left;
   }
 

@@ -28,6 +28,7 @@ public final class DefaultBuilder implements Quorate.Builder {
   private String name;
   private Duration ttl = Duration.ofSeconds(30);
   private Duration timeout = Duration.ofSeconds(30);
+  private Path sessionDir;
   private Consumer<ConnectionState> onState = state -> {};
   private Consumer<Throwable> onError = error -> {};
 
@@ -38,6 +39,7 @@ public final class DefaultBuilder implements Quorate.Builder {
     endpointsInOrder = isTrue("QUORATE_ENDPOINTS_IN_ORDER");
     namespace = variable("QUORATE_NAMESPACE").orElse(null);
     caFile = variable("QUORATE_CA_FILE").map(Path::of).orElse(null);
+    sessionDir = variable("QUORATE_SESSION_DIR").map(Path::of).orElse(null);
   }
 
   @Override
@@ -102,6 +104,12 @@ public final class DefaultBuilder implements Quorate.Builder {
   }
 
   @Override
+  public Quorate.Builder sessionDir(Path directory) {
+    sessionDir = directory;
+    return this;
+  }
+
+  @Override
   public Quorate.Builder onState(Consumer<ConnectionState> listener) {
     onState = Objects.requireNonNull(listener);
     return this;
@@ -116,7 +124,11 @@ public final class DefaultBuilder implements Quorate.Builder {
   @Override
   public Quorate build() {
     var options =
-        new Core.Options(Objects.requireNonNullElseGet(name, this::hostName), ttl, timeout);
+        new Core.Options(
+            Objects.requireNonNullElseGet(name, this::hostName),
+            ttl,
+            timeout,
+            SessionDirectory.resolve(sessionDir));
     var background = new Background(onState, onError);
     var credentials =
         new Credentials(

@@ -8,10 +8,12 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 import quorate.ClosedException;
 import quorate.Election;
 import quorate.Handler;
+import quorate.HealthCheck;
 import quorate.Held;
 import quorate.LockLostException;
 import quorate.LockOptions;
@@ -30,13 +32,13 @@ record DefaultElection(Core core, Resource resource) implements Election {
   }
 
   @Override
-  public Worker run(String value, Handler<Term> lead) {
+  public Worker run(String value, Handler<Term> lead, HealthCheck health) {
     Objects.requireNonNull(lead);
     Target candidacy = candidacy(value);
     DefaultWorker worker = new DefaultWorker(core);
     Consumer<Throwable> reporter = core.background.reporter("Campaign for " + resource);
-    return worker.start(() ->
-        core.background.repeat(worker.stopping, reporter, () -> runTerm(worker, candidacy, lead)));
+    var terms = new Terms(worker, candidacy, lead, health);
+    return worker.start(() -> core.background.repeat(worker.stopping, reporter, terms::runNext));
   }
 
   @Override
@@ -64,17 +66,6 @@ record DefaultElection(Core core, Resource resource) implements Election {
     return new DefaultTerm(claim);
   }
 
-  private void runTerm(DefaultWorker worker, Target candidacy, Handler<Term> lead) {
-    DefaultTerm term = awaitTerm(candidacy, Call.until(worker.stopping), worker.stopping);
-    Optional<Throwable> failure = worker.call(term.claim, lead, term);
-    term.claim.release();
-    boolean wasSignalled = term.lost().toCompletableFuture().isDone();
-    if (failure.isPresent() && !(wasSignalled && isCausedBySignal(failure.get()))) {
-      throw new QuorateException("leader task failed: " + failure.get(), failure.get());
-    }
-    Call.until(worker.stopping).sleep(BETWEEN_TERMS_MS);
-  }
-
   private static boolean isCausedBySignal(Throwable error) {
     return error instanceof InterruptedException
         || error instanceof CancellationException
@@ -87,6 +78,40 @@ record DefaultElection(Core core, Resource resource) implements Election {
     }
     return Optional.of(
         new Leader(new String(leader.value(), UTF_8), leader.text("name"), leader.number("token")));
+  }
+
+  /** Runs a candidate's terms, one after another. */
+  private final class Terms {
+    private final DefaultWorker worker;
+    private final Target candidacy;
+    private final Handler<Term> lead;
+    private final HealthCheck health;
+
+    /** Completes when the previous term's health checks allow another campaign. */
+    private CompletableFuture<Void> checksEnded = CompletableFuture.completedFuture(null);
+
+    Terms(DefaultWorker worker, Target candidacy, Handler<Term> lead, HealthCheck health) {
+      this.worker = worker;
+      this.candidacy = candidacy;
+      this.lead = lead;
+      this.health = health;
+    }
+
+    void runNext() {
+      Call call = Call.until(worker.stopping);
+      call.await(checksEnded, Clock.NEVER);
+      DefaultTerm term = awaitTerm(candidacy, call, worker.stopping);
+      if (health != null) {
+        checksEnded = new LeaderHealth(term.claim, health, worker.stopping).start();
+      }
+      Optional<Throwable> failure = worker.call(term.claim, lead, term);
+      term.claim.release();
+      boolean wasSignalled = term.lost().toCompletableFuture().isDone();
+      if (failure.isPresent() && !(wasSignalled && isCausedBySignal(failure.get()))) {
+        throw new QuorateException("leader task failed: " + failure.get(), failure.get());
+      }
+      call.sleep(BETWEEN_TERMS_MS);
+    }
   }
 
   private static final class DefaultTerm extends DefaultHeld implements Term {

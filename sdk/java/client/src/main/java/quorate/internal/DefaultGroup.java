@@ -1,10 +1,7 @@
 package quorate.internal;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
-
 import java.util.List;
 import java.util.Map;
-import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import quorate.Group;
 import quorate.Subscription;
@@ -42,12 +39,15 @@ record DefaultGroup(Core core, Resource resource) implements Group {
 
   @Override
   public List<Member> members() {
-    return membersOf(core.send(new Request("GET", resource.path())));
+    Json group = core.send(new Request("GET", resource.path()));
+    return group.objects("members").stream().map(GroupDecoder::memberOf).toList();
   }
 
   @Override
   public Subscription<List<Member>> observe() {
-    return EventStream.of(core, resource, Set.of("members"), DefaultGroup::membersOf);
+    Request request =
+        new Request("GET", resource.path() + "/events").header("Quorate-Members", "changes");
+    return new EventStream<>(core, request, new GroupDecoder());
   }
 
   private Session enter(Map<String, ?> body, Call call) {
@@ -73,11 +73,5 @@ record DefaultGroup(Core core, Resource resource) implements Group {
     Runnable removeListener = leaving.listen(() -> session.end("the client left the group"));
     session.deleted.join();
     removeListener.run();
-  }
-
-  private static List<Member> membersOf(Json group) {
-    return group.objects("members").stream()
-        .map(member -> new Member(new String(member.value(), UTF_8), member.text("name")))
-        .toList();
   }
 }

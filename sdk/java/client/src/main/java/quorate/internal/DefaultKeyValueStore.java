@@ -24,9 +24,7 @@ record DefaultKeyValueStore(Core core) implements KeyValueStore {
 
   @Override
   public Optional<Entry> get(String key) {
-    Request request =
-        new Request("GET", "/v1/" + new Resource("kv-entries", key).path())
-            .query("encoding", "base64");
+    Request request = new Request("GET", "/v1/" + new Resource("kv-entries", key).path());
     try {
       return Optional.of(entryOf(core.send(request)));
     } catch (ProblemException e) {
@@ -89,8 +87,6 @@ record DefaultKeyValueStore(Core core) implements KeyValueStore {
   }
 
   private static Request byPrefix(String path, String prefix) {
-    return new Request("GET", path)
-        .query("prefix", Objects.requireNonNull(prefix))
-        .query("encoding", "base64");
+    return new Request("GET", path).query("prefix", Objects.requireNonNull(prefix));
   }
 }

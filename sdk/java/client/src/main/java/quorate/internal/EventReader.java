@@ -13,7 +13,7 @@ final class EventReader implements AutoCloseable {
   private final Request request;
   private final Call call;
   private final Consumer<Throwable> reporter;
-  private Exchange exchange;
+  private volatile Exchange exchange;
   private long retryAfterMs;
 
   /** If there's no caller to throw a rejection to, {@code phase} should be {@code RESUMING}. */
@@ -50,6 +50,14 @@ final class EventReader implements AutoCloseable {
   /** Blocks until the stream may reconnect. */
   void awaitReconnect(Backoff backoff) {
     transport.reconnects.await(call, Math.max(retryAfterMs, backoff.nextMs()));
+  }
+
+  /** Makes the reader drop its current connection, if it has one. Any thread may call this. */
+  void hangUp() {
+    Exchange current = exchange;
+    if (current != null) {
+      current.move();
+    }
   }
 
   /** Closes the current connection, if there is one. */

@@ -5,6 +5,8 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
+import java.io.UncheckedIOException;
+import java.io.Writer;
 import java.net.InetAddress;
 import java.net.SocketException;
 import java.net.SocketTimeoutException;
@@ -12,8 +14,10 @@ import java.net.URI;
 import java.net.UnknownHostException;
 import java.util.Iterator;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
 import javax.net.ssl.SSLException;
 import org.apache.hc.client5.http.classic.methods.HttpUriRequestBase;
 import org.apache.hc.client5.http.config.RequestConfig;
@@ -39,10 +43,18 @@ final class Exchange implements Response, AutoCloseable {
   private final Call call;
   private final HttpUriRequestBase message;
   private final HttpClientContext context = HttpClientContext.create();
+
+  /** These two are null unless this is a stream that may need to be parked. */
+  private final ParkedStreams parking;
+
+  private final Relay relay;
+
+  private final AtomicBoolean isClosed = new AtomicBoolean();
   private volatile Thread reader = Thread.currentThread();
   private volatile long deadline;
   private volatile Setup setup;
   private volatile boolean isMoved;
+  private long timeoutMs;
   private boolean wasClosedWhileIdle;
   private ClassicHttpResponse response;
   private byte[] body;
@@ -54,11 +66,17 @@ final class Exchange implements Response, AutoCloseable {
     this.request = request;
     this.call = call;
     this.route = route;
+    parking = request.parking;
+    relay = parking == null ? null : connections.newRelay();
     message =
         new HttpUriRequestBase(
             request.method,
             URI.create(route.endpoint().name.url + endpoints.resolve(request.path)));
     request.headers.forEach(message::addHeader);
+    if (!message.containsHeader("User-Agent")) {
+      // The library's own value would be a third of a small request.
+      message.addHeader("User-Agent", "quorate-java");
+    }
     if (request.body != null) {
       message.setEntity(new ByteArrayEntity(request.body, null));
     }
@@ -69,27 +87,23 @@ final class Exchange implements Response, AutoCloseable {
    * stays open until {@link #close}.
    */
   void execute(long timeoutMs) throws IOException {
+    this.timeoutMs = timeoutMs;
     long sentAt = Clock.now();
     deadline = Math.min(sentAt + timeoutMs, call.deadline());
-    // This timeout applies to each read, so it also limits how long a stream can be silent.
-    long readMs = request.isAtMostOnce() ? Math.max(timeoutMs, call.remainingMs()) : timeoutMs;
     message.setConfig(
-        RequestConfig.custom().setResponseTimeout(readMs, TimeUnit.MILLISECONDS).build());
+        RequestConfig.custom().setResponseTimeout(readTimeoutMs(), TimeUnit.MILLISECONDS).build());
     awaitAddress();
     connections.exchanges.add(this);
     try {
-      response = open();
-      HttpEntity entity = response.getEntity();
-      if (status() == 200 && request.isStream()) {
-        lines = linesOf(entity);
+      boolean isStreaming = relay == null ? receive() : relay.await(this::receive, timeoutMs);
+      if (isStreaming) {
         deadline = Clock.NEVER;
       } else {
-        body = entity == null ? new byte[0] : EntityUtils.toByteArray(entity, Integer.MAX_VALUE);
         connections.exchanges.remove(this);
       }
     } catch (IOException | IllegalStateException e) {
       // The library throws IllegalStateException if an abort lands between two of its steps.
-      wasClosedWhileIdle = response == null && !message.isCancelled() && isReused() && isClose(e);
+      wasClosedWhileIdle = isClose(e) && response == null && !message.isCancelled() && isReused();
       close();
       if (Clock.now() >= currentDeadline()) {
         throw new SocketTimeoutException(
@@ -102,12 +116,13 @@ final class Exchange implements Response, AutoCloseable {
   /** Reads the next complete line, or returns null at the end of the stream. */
   String readLine() throws IOException {
     reader = Thread.currentThread();
-    String line = lines.readLine();
+    String line = relay == null ? lines.readLine() : relay.await(lines::readLine, timeoutMs);
     return isAtEnd ? null : line;
   }
 
   void abortIfDue() {
-    if (Clock.now() >= currentDeadline() || call.stop().isFired() || reader.isInterrupted()) {
+    Signal abort = Objects.requireNonNullElse(request.abortSignal, call.stop());
+    if (Clock.now() >= currentDeadline() || abort.isFired() || reader.isInterrupted()) {
       close();
     }
   }
@@ -165,10 +180,55 @@ final class Exchange implements Response, AutoCloseable {
     return document().toMap();
   }
 
+  /** Ends the exchange. The connection is closed too, unless it has to be parked. */
   @Override
   public void close() {
     connections.exchanges.remove(this);
+    if (parking == null || !isClosed.getAndSet(true) && !tryPark()) {
+      disconnect();
+    }
+  }
+
+  void disconnect() {
     message.cancel();
+  }
+
+  /** A member may have opened the stream even if we haven't seen its response yet. */
+  private boolean tryPark() {
+    return mayBeSent() && parking.tryPark(this, () -> relay.detach(this::discardRest));
+  }
+
+  private void discardRest() {
+    try {
+      if (lines != null) {
+        lines.transferTo(Writer.nullWriter());
+      }
+    } catch (IOException e) {
+      throw new UncheckedIOException(e);
+    }
+  }
+
+  /**
+   * Returns the socket's timeout, or 0 for none. It applies to each read, so it also limits how
+   * long a stream can be silent.
+   */
+  private long readTimeoutMs() {
+    if (relay != null) {
+      return 0;
+    }
+    return request.isAtMostOnce() ? Math.max(timeoutMs, call.remainingMs()) : timeoutMs;
+  }
+
+  /** Sends the request, and returns true if it opened a stream. Otherwise, reads the body. */
+  private boolean receive() throws IOException {
+    response = open();
+    HttpEntity entity = response.getEntity();
+    if (status() == 200 && request.isStream()) {
+      lines = linesOf(entity);
+      return true;
+    }
+    body = entity == null ? new byte[0] : EntityUtils.toByteArray(entity, Integer.MAX_VALUE);
+    return false;
   }
 
   /**

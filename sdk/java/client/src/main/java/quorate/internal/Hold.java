@@ -121,18 +121,15 @@ abstract class Hold {
     }
   }
 
-  /**
-   * Signals a loss after {@code limit}, and releases the hold if the holder then takes too long to
-   * stop.
-   */
+  /** Calls {@link #expire} after {@code limit}, unless the holder has stopped by then. */
   void limit(Duration limit, String reason) {
-    core.background.after(
-        limit,
-        stopped,
-        () -> {
-          lose(reason);
-          core.background.after(session.lifetime().timeToStop, stopped, this::release);
-        });
+    core.background.after(limit, stopped, () -> expire(reason));
+  }
+
+  /** Signals a loss, and releases the hold if the holder then takes too long to stop. */
+  void expire(String reason) {
+    lose(reason);
+    core.background.after(session.lifetime().timeToStop, stopped, this::release);
   }
 
   /** Signals the holder and marks its work as unprotected. This doesn't release the hold. */

@@ -72,7 +72,7 @@ final class Holdings {
     if (isNew) {
       session.onEndedAtCluster();
     }
-    read().objects("deliveries").forEach(this::returnIfStray);
+    returnStrays(read());
   }
 
   /** Notifies our claims of any grants and losses in the listing. */
@@ -109,19 +109,24 @@ final class Holdings {
         release(new Request("DELETE", path));
       }
     }
-    list.objects("deliveries").forEach(this::returnIfStray);
+    returnStrays(list);
   }
 
-  private void returnIfStray(Json delivery) {
+  private void returnStrays(Json list) {
+    // A take that starts after this point can't receive any of the listed deliveries.
+    Map<CompletableFuture<Void>, Resource> inFlight = Map.copyOf(takes);
+    list.objects("deliveries").forEach(delivery -> returnIfStray(delivery, inFlight));
+  }
+
+  private void returnIfStray(Json delivery, Map<CompletableFuture<Void>, Resource> inFlight) {
     Resource queue = Resource.parse(delivery.text("resource"));
     String path = Delivery.path(queue, delivery);
     // A take that's in flight may still receive this delivery.
-    Map.copyOf(takes)
-        .forEach((take, takenFrom) -> {
-          if (takenFrom.equals(queue) && !deliveries.contains(path)) {
-            take.join();
-          }
-        });
+    inFlight.forEach((take, takenFrom) -> {
+      if (takenFrom.equals(queue) && !deliveries.contains(path)) {
+        take.join();
+      }
+    });
     if (!deliveries.contains(path)) {
       release(Delivery.returnUnhandled(path));
     }

@@ -104,24 +104,23 @@ final class Json {
   }
 
   boolean has(String field) {
-    return object.has(field) && !object.get(field).isJsonNull();
+    return find(field).isPresent();
   }
 
   /** Returns a string field, or an empty string if it's absent. */
   String text(String field) {
-    return has(field) ? object.get(field).getAsString() : "";
+    return find(field).map(JsonElement::getAsString).orElse("");
   }
 
   boolean isTrue(String field) {
-    return has(field) && object.get(field).getAsBoolean();
+    return find(field).map(JsonElement::getAsBoolean).orElse(false);
   }
 
   /** Returns a numeric field, or throws if it's absent. */
   long number(String field) {
-    if (!has(field)) {
-      throw new QuorateException("missing JSON field: " + field, null);
-    }
-    return object.get(field).getAsLong();
+    return find(field)
+        .orElseThrow(() -> new QuorateException("missing JSON field: " + field, null))
+        .getAsLong();
   }
 
   /** Returns a duration such as {@code 6.666s} in milliseconds, or 0 if it's absent. */
@@ -158,6 +157,10 @@ final class Json {
     Map<String, Object> map = new LinkedHashMap<>();
     object.asMap().forEach((field, value) -> map.put(field, plain(value)));
     return Collections.unmodifiableMap(map);
+  }
+
+  private Optional<JsonElement> find(String field) {
+    return Optional.ofNullable(object.get(field)).filter(value -> !value.isJsonNull());
   }
 
   private Stream<JsonElement> elements(String field) {

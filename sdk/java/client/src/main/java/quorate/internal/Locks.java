@@ -10,6 +10,7 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.stream.Stream;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
@@ -30,6 +31,9 @@ final class Locks {
 
   private final Core core;
   private final Gates gates = new Gates();
+
+  /** How many waiting acquisitions have lost their place in a queue. */
+  private final AtomicInteger displacedWaiters = new AtomicInteger();
 
   Locks(Core core) {
     this.core = core;
@@ -84,22 +88,15 @@ final class Locks {
         warnIfNested(target.resource());
         call.await(ticket, call.waitEnd());
       }
-      while (true) {
-        Claim claim = new Claim(core, core.sessions.use(call), target);
-        try {
-          if (claim.acquire(options.meta(), call)) {
-            return claim;
-          }
-        } catch (RuntimeException | Error e) {
-          claim.release();
-          throw e;
-        }
-        claim.release();
-      }
+      return claimUntilGranted(target, options, call);
     } finally {
       gates.leave(target.resource(), ticket);
       acquisition.complete(null);
     }
+  }
+
+  boolean hasDisplacedWaiter() {
+    return displacedWaiters.get() > 0;
   }
 
   Stream<Hold> holdsOf(Resource resource) {
@@ -114,12 +111,41 @@ final class Locks {
     boolean isNested = holdsOf(resource).anyMatch(hold -> hold.thread == Thread.currentThread());
     if (isNested) {
       var stack = new Throwable("nested acquire call");
-      LOG.warn(
-          "Waiting for {}, which this thread already acquired; locks are not reentrant",
-          resource,
-          stack);
+      LOG.warn("Waiting for {}, which this thread already acquired", resource, stack);
     }
     return isNested;
+  }
+
+  /** Starts over with a new claim whenever one is lost before it's granted. */
+  private Claim claimUntilGranted(Target target, LockOptions options, Call call) {
+    boolean isDisplaced = false;
+    Claim claim = null;
+    try {
+      while (true) {
+        claim = new Claim(core, core.sessions.use(call), target);
+        if (claim.acquire(options.meta(), call)) {
+          return claim;
+        }
+        if (!isDisplaced && claim.hasLostPlace()) {
+          isDisplaced = true;
+          displacedWaiters.incrementAndGet();
+        }
+        claim.release();
+      }
+    } catch (RuntimeException | Error e) {
+      if (claim != null) {
+        claim.release();
+      }
+      throw e;
+    } finally {
+      if (isDisplaced) {
+        displacedWaiters.decrementAndGet();
+      }
+      if (claim != null) {
+        // The next caller may start waiting right away, so we can't leave this to the next tick.
+        claim.session.stream.closeUnneeded();
+      }
+    }
   }
 
   private static void releaseAll(List<Claim> claims) {

@@ -3,16 +3,16 @@ package quorate.internal;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.Semaphore;
 import java.util.function.Consumer;
+import quorate.ClosedException;
 import quorate.Handler;
 import quorate.Message;
 import quorate.WorkOptions;
 import quorate.Worker;
 
 /**
- * Takes messages from a queue and runs handlers for them. At most one take is in flight at a time,
- * and only when a handler is free.
+ * Takes messages from a queue and runs handlers for them. The worker's own thread sends the take
+ * that waits, and other threads send as many extra takes as the {@link TakeLimit} allows.
  */
 final class QueueWorker {
   private final Core core;
@@ -20,9 +20,9 @@ final class QueueWorker {
   private final Handler<Message> handler;
   private final WorkOptions options;
   private final Consumer<Throwable> reporter;
-  private final Semaphore freeHandlers;
+  private final TakeLimit limit;
   private DefaultWorker worker;
-  private Session session;
+  private volatile Session session;
 
   QueueWorker(Core core, Resource queue, Handler<Message> handler, WorkOptions options) {
     Arguments.require(options.workers() > 0, "workers must be positive");
@@ -36,7 +36,7 @@ final class QueueWorker {
     this.handler = Objects.requireNonNull(handler);
     this.options = options;
     reporter = core.background.reporter("Processing " + queue, options.onError());
-    freeHandlers = new Semaphore(options.workers());
+    limit = new TakeLimit(options.workers());
   }
 
   /** Starts a worker that retries {@code prepare} until it succeeds, and then takes messages. */
@@ -51,20 +51,17 @@ final class QueueWorker {
   }
 
   private void takeNext() {
-    freeHandlers.acquireUninterruptibly();
+    limit.beginWaiting();
     Optional<Delivery> delivery = Optional.empty();
     try {
-      delivery = take();
-      delivery.ifPresent(
-          taken -> core.background.start(() -> handle(taken)).thenRun(freeHandlers::release));
+      delivery = takeWaiting();
     } finally {
-      if (delivery.isEmpty()) {
-        freeHandlers.release();
-      }
+      limit.endWaiting(delivery.isPresent());
     }
+    delivery.ifPresent(taken -> core.background.execute(() -> handleAndFree(taken)));
   }
 
-  private Optional<Delivery> take() {
+  private Optional<Delivery> takeWaiting() {
     if (session == null || !session.isAlive()) {
       // After a missed deadline, the next session backs off before opening, and a call with a
       // deadline would cut that backoff short. A worker has no caller waiting on it, so we let the
@@ -73,19 +70,63 @@ final class QueueWorker {
           Call.until(worker.stopping), new CompletableFuture<>());
       session = core.sessions.use(core.call(worker.stopping));
     }
+    startExtras();
     // Give the poll a deadline so that the worker reports outages.
     Call call =
         Call.within(Request.POLL_MAX_MS + core.options.timeout().toMillis(), worker.stopping);
-    Json body = new Json().put("session", session.id).put("max_attempts", options.maxAttempts());
-    Request request = new Request("POST", queue.path() + "/claims").longPoll(call, body);
-    CompletableFuture<Void> take = session.holdings.beginTake(queue);
+    return take(session, newTake().longPoll(call, body(session)), call);
+  }
+
+  private void startExtras() {
+    while (!worker.stopping.isFired() && limit.tryBeginExtra()) {
+      core.background.execute(() -> takeExtra(session));
+    }
+  }
+
+  private void takeExtra(Session owner) {
+    Optional<Delivery> delivery = Optional.empty();
     try {
-      return session
+      Request request = newTake().body(body(owner));
+      // If we hung up, the member could still commit the take after the drain has looked for it.
+      request.abortSignal = owner.ended;
+      delivery = take(owner, request, core.call(worker.stopping));
+    } catch (ClosedException _) {
+      // The worker is stopping, and its drain will return anything that this take received.
+    } catch (RuntimeException e) {
+      reporter.accept(e);
+    } finally {
+      limit.endExtra(delivery.isPresent());
+    }
+    startExtras();
+    delivery.ifPresent(this::handleAndFree);
+  }
+
+  private Request newTake() {
+    return new Request("POST", queue.path() + "/claims");
+  }
+
+  private Json body(Session owner) {
+    return new Json().put("session", owner.id).put("max_attempts", options.maxAttempts());
+  }
+
+  private Optional<Delivery> take(Session owner, Request request, Call call) {
+    CompletableFuture<Void> take = owner.holdings.beginTake(queue);
+    try {
+      return owner
           .send(request, call)
           .filter(response -> response.status() == 201)
-          .map(response -> new Delivery(core, session, queue, response.document(), reporter));
+          .map(response -> new Delivery(core, owner, queue, response.document(), reporter));
     } finally {
       take.complete(null);
+    }
+  }
+
+  private void handleAndFree(Delivery delivery) {
+    try {
+      handle(delivery);
+    } finally {
+      limit.freeHandler();
+      startExtras();
     }
   }
 
@@ -117,10 +158,11 @@ final class QueueWorker {
     if (session == null) {
       return;
     }
+    limit.awaitExtras();
     // An aborted take may have received a message, and ending the session would count that as an
     // attempt.
     core.background.retry(session.ended, reporter, session.holdings::returnAbortedTake);
-    freeHandlers.acquireUninterruptibly(options.workers());
+    limit.awaitHandlers();
     session.leave();
   }
 }

@@ -66,6 +66,15 @@ final class Request {
    */
   boolean logsInLocally;
 
+  /** Where to park a stream that mustn't be closed while a claim is waiting, or null. */
+  ParkedStreams parking;
+
+  /**
+   * If this is set, it aborts an attempt in place of the call's stop signal, which then only
+   * prevents further attempts.
+   */
+  Signal abortSignal;
+
   Phase phase = Phase.PENDING;
 
   /** Whether the previous attempt got a 401. */
@@ -120,7 +129,9 @@ final class Request {
   }
 
   Request stream() {
-    return header("Accept", Exchange.STREAM_TYPE).kind(Kind.WAITING);
+    return header("Accept", Exchange.STREAM_TYPE)
+        .header("Quorate-Heartbeat", "10s")
+        .kind(Kind.WAITING);
   }
 
   boolean isWrite() {

@@ -23,6 +23,9 @@ import quorate.ProblemException;
  * leave it to expire.
  */
 final class Session {
+  /** How long anyone waits for a session's deletion. It's long enough to try a second member. */
+  static final long DELETION_WAIT_MS = 5000;
+
   /**
    * How long an unused session stays open, so that a client that takes occasional locks doesn't
    * have to open and delete a session each time.
@@ -75,6 +78,9 @@ final class Session {
   private final AtomicReference<CompletableFuture<Void>> skipBackoff =
       new AtomicReference<>(new CompletableFuture<>());
 
+  /** Fires once the session has ended and all of its holders have stopped. */
+  private final Signal vacated = new Signal();
+
   private final AtomicReference<String> endReason = new AtomicReference<>();
   private final AtomicBoolean isRenewing = new AtomicBoolean();
   private final AtomicBoolean isDeleting = new AtomicBoolean();
@@ -90,6 +96,14 @@ final class Session {
   /** Null until the session is open. */
   private volatile Lifetime lifetime;
 
+  /** Null until the session is open, and always if there's no session directory. */
+  private volatile SessionSocket socket;
+
+  /** The scan of the session directory that follows the session's opening. */
+  private volatile CompletableFuture<Void> firstScan = CompletableFuture.completedFuture(null);
+
+  private volatile boolean isScanWanted;
+
   /** Creates a session that starts out with one user. */
   Session(Core core) {
     this.core = core;
@@ -103,11 +117,14 @@ final class Session {
     core.background.execute(this::open);
   }
 
-  /** Waits for the session to open and returns whether it's alive. */
+  /**
+   * Waits for the session to open, and returns false if it has ended. This doesn't read the clock,
+   * so a holder must still check {@link #isAlive} before it starts.
+   */
   boolean awaitOpen(Call call) {
     // Whenever half of the call's remaining time has passed, skip the backoff that's delaying the
     // session's opening. That leaves time for the actual request.
-    while (!call.await(opened, call.deadline() - call.remainingMs() / 2)) {
+    while (!call.await(opened, call.halfway())) {
       if (call.remainingMs() <= 0) {
         throw core.transport.unavailable("a new session", false);
       }
@@ -116,7 +133,9 @@ final class Session {
     if (opened.join() != null) {
       throw opened.join();
     }
-    return isAlive();
+    // A dead process may hold what the caller needs, but trouble with that mustn't fail the call.
+    call.await(firstScan, call.halfway());
+    return endReason.get() == null;
   }
 
   /**
@@ -170,6 +189,15 @@ final class Session {
       lose(DEADLINE_MISSED);
     }
     return endReason.get() == null;
+  }
+
+  boolean hasQueuedClaim() {
+    return claims.values().stream().anyMatch(Claim::isQueued);
+  }
+
+  /** Asks for a scan of the session directory, because a member said that a lock is held. */
+  void suspectDeadHolder() {
+    isScanWanted = true;
   }
 
   Lifetime lifetime() {
@@ -261,6 +289,9 @@ final class Session {
       core.transport.reconnects.onSessionOpened();
       core.transport.endpoints.beginKeepalives();
       ended.listen(core.transport.endpoints::endKeepalives);
+      if (core.sessionDirectory != null) {
+        listen(session.text("scope"));
+      }
       deletePredecessors(call);
       opened.complete(null);
     } catch (RuntimeException e) {
@@ -269,6 +300,13 @@ final class Session {
         end("failed to open the session");
       }
     }
+  }
+
+  private void listen(String scope) {
+    SessionSocket own = SessionSocket.listen(core.sessionDirectory.path, id, scope);
+    vacated.listen(own::close);
+    firstScan = core.sessionDirectory.startScan(own, ended);
+    socket = own;
   }
 
   /**
@@ -298,6 +336,15 @@ final class Session {
           && claims.values().stream().anyMatch(claim -> claim.grantedAt() <= longAgo)) {
         stream.start();
       }
+      stream.closeUnneeded();
+      scanIfDue();
+    }
+  }
+
+  private void scanIfDue() {
+    if (socket != null && core.sessionDirectory.isScanDue() && (isScanWanted || hasQueuedClaim())) {
+      isScanWanted = false;
+      core.sessionDirectory.startScan(socket, ended);
     }
   }
 
@@ -340,6 +387,7 @@ final class Session {
     if (lifetime == null) {
       // We never got confirmation that the session opened, so it holds nothing and we can let it
       // expire.
+      vacated.fire();
       deleted.complete(null);
     } else {
       core.background.start(this::delete).thenRun(() -> deleted.complete(null));
@@ -347,6 +395,7 @@ final class Session {
   }
 
   private void delete() {
+    vacated.fire();
     // After one TTL, either the session has expired or we'll retry the deletion when the next one
     // opens.
     Signal expired = core.disconnected.child();
@@ -358,8 +407,12 @@ final class Session {
     expired.fire();
   }
 
+  static Request deletion(String id) {
+    return new Request("DELETE", "sessions/" + id).kind(Request.Kind.URGENT);
+  }
+
   private Request deletion() {
-    Request request = new Request("DELETE", path).kind(Request.Kind.URGENT);
+    Request request = deletion(id);
     return DEADLINE_MISSED.equals(endReason()) ? request.query("lost", true) : request;
   }
 }

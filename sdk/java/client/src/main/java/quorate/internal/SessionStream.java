@@ -11,8 +11,13 @@ import quorate.internal.Decision.Phase;
  *
  * <p>The stream only speeds things up. Without it, waiters repeat their requests, and holders find
  * out about a loss from the next keepalive.
+ *
+ * <p>We normally ask the member to withdraw the session's queued claims when the connection closes,
+ * so that a process that crashes leaves the queue. Such a connection is {@linkplain ParkedStreams
+ * parked} rather than closed while a claim is waiting.
  */
 final class SessionStream {
+  private static final String ON_CLOSE = "Quorate-On-Close";
   private static final long BACKOFF_MAX_MS = 500;
   private static final long SILENCE_MAX_MS = 20_000;
   private static final long POLL_MS = 100;
@@ -21,18 +26,22 @@ final class SessionStream {
   private final Session session;
   private final Call call;
   private final Consumer<Throwable> reporter;
+  private final Request request;
   private final EventReader reader;
+  private final ParkedStreams parked = new ParkedStreams(this::hasWaiters);
   private final Backoff backoff = new Backoff(BACKOFF_MAX_MS);
   private final AtomicBoolean isStarted = new AtomicBoolean();
   private volatile boolean isConnected;
+  private volatile boolean withdrawsOnClose = true;
 
   SessionStream(Core core, Session session) {
     this.core = core;
     this.session = session;
     call = Call.until(session.ended);
     reporter = core.background.reporter("Session event stream");
-    var request = new Request("GET", session.path + "/events");
+    request = new Request("GET", session.path + "/events");
     reader = new EventReader(core.transport, request, Phase.RESUMING, call, this::onRejected);
+    session.ended.listen(parked::closeIfUnneeded);
   }
 
   /** Starts reading events until the session ends. Calling this again has no effect. */
@@ -51,7 +60,29 @@ final class SessionStream {
     return isConnected;
   }
 
+  /**
+   * If no claim is waiting, closes the parked connections. It then also replaces a connection that
+   * wouldn't withdraw the next waiter's claim.
+   */
+  void closeUnneeded() {
+    parked.closeIfUnneeded();
+    if (!withdrawsOnClose && isConnected && !core.locks.hasDisplacedWaiter() && !hasWaiters()) {
+      reader.hangUp();
+    }
+  }
+
+  /** A claim counts from its first request, since it may be queued before we get the response. */
+  private boolean hasWaiters() {
+    return !session.ended.isFired()
+        && session.claims.values().stream().anyMatch(Claim::isUndecided);
+  }
+
   private void follow() {
+    // A proxy that keeps cutting streams mustn't send a waiter to the back of the queue forever.
+    withdrawsOnClose = !parked.isFull() && !core.locks.hasDisplacedWaiter();
+    request.headers.remove(ON_CLOSE);
+    request.header(ON_CLOSE, withdrawsOnClose ? "withdraw-queued" : null);
+    request.parking = withdrawsOnClose ? parked : null;
     // Members send at least two lines within this period.
     long silenceMaxMs = Math.min(2 * session.lifetime().intervalMs, SILENCE_MAX_MS);
     try (reader) {
@@ -81,8 +112,7 @@ final class SessionStream {
   }
 
   private void sleepUnlessQueued(BooleanSupplier shouldWait) {
-    while (shouldWait.getAsBoolean()
-        && session.claims.values().stream().noneMatch(Claim::isQueued)) {
+    while (shouldWait.getAsBoolean() && !session.hasQueuedClaim()) {
       call.sleep(POLL_MS);
     }
   }

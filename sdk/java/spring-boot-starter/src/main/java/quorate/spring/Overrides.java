@@ -5,6 +5,7 @@ import java.util.Map;
 import java.util.Set;
 import java.util.TreeSet;
 import org.springframework.boot.context.properties.source.ConfigurationProperty;
+import org.springframework.boot.context.properties.source.ConfigurationPropertyCaching;
 import org.springframework.boot.context.properties.source.ConfigurationPropertyName;
 import org.springframework.boot.context.properties.source.ConfigurationPropertySource;
 import org.springframework.boot.context.properties.source.ConfigurationPropertyState;
@@ -17,7 +18,14 @@ import org.springframework.core.env.PropertySource;
  * them a different value.
  */
 final class Overrides {
-  private final List<PropertySource<?>> higher;
+  /** A source, along with a view of it that matches names by Spring Boot's relaxed rules. */
+  private record Source(PropertySource<?> exact, ConfigurationPropertySource relaxed) {
+    Source(PropertySource<?> exact) {
+      this(exact, ConfigurationPropertySource.from(exact));
+    }
+  }
+
+  private final List<Source> higher;
 
   Overrides(ConfigurableEnvironment environment, String importName) {
     higher =
@@ -25,7 +33,10 @@ final class Overrides {
             .takeWhile(source -> !source.getName().equals(importName))
             // This excludes Spring Boot's view of all the sources, which would include our own.
             .filter(source -> source instanceof EnumerablePropertySource)
+            .map(Source::new)
             .toList();
+    // Without this, each lookup would go through all of a source's names to see if they've changed.
+    ConfigurationPropertyCaching.get(higher.stream().map(Source::relaxed).toList()).enable();
   }
 
   Set<String> keysOf(Map<String, Object> properties) {
@@ -39,14 +50,13 @@ final class Overrides {
       return false;
     }
     var name = ConfigurationPropertyName.adapt(key, '.');
-    for (PropertySource<?> source : higher) {
-      var relaxed = ConfigurationPropertySource.from(source);
-      ConfigurationProperty property = relaxed.getConfigurationProperty(name);
-      Object other = property == null ? source.getProperty(key) : property.getValue();
+    for (Source source : higher) {
+      ConfigurationProperty property = source.relaxed.getConfigurationProperty(name);
+      Object other = property == null ? source.exact.getProperty(key) : property.getValue();
       if (other != null) {
         return !HiddenSecret.comparable(other).equals(value.toString());
       }
-      if (hasListOf(relaxed, name)) {
+      if (hasListOf(source.relaxed, name)) {
         return true;
       }
     }

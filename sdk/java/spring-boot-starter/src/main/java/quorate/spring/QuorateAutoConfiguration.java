@@ -30,8 +30,8 @@ public final class QuorateAutoConfiguration {
   QuorateAutoConfiguration(Environment environment) {
     Assert.state(
         !environment.containsProperty("quorate.disconnect-grace"),
-        "quorate.disconnect-grace is not supported; remove it, and lower quorate.ttl if you need"
-            + " locks released sooner after a crash");
+        "quorate.disconnect-grace is not supported; remove it, and set quorate.session-dir or"
+            + " lower quorate.ttl if you need locks released sooner after a crash");
   }
 
   @Bean

@@ -30,6 +30,7 @@ import quorate.internal.Tokens;
  * @param caFile a PEM file containing the certificate authorities to trust
  * @param ttl how long a session lasts after its last keepalive
  * @param timeout how long a call may take
+ * @param sessionDir a directory that lets the service's processes release a crashed one's locks
  * @param drain how long shutdown waits for running work
  * @param config the options for {@code spring.config.import}
  */
@@ -46,6 +47,7 @@ public record QuorateProperties(
     Path caFile,
     Duration ttl,
     Duration timeout,
+    String sessionDir,
     Duration drain,
     @DefaultValue Config config) {
   static final String PREFIX = "quorate";
@@ -89,6 +91,9 @@ public record QuorateProperties(
     ifSet(caFile, builder::caFile);
     ifSet(ttl, builder::ttl);
     ifSet(timeout, builder::timeout);
+    if (sessionDir != null) {
+      builder.sessionDir(Path.of(sessionDir));
+    }
     return builder;
   }
 

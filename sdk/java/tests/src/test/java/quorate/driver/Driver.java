@@ -13,6 +13,7 @@ import java.io.IOException;
 import java.io.InputStreamReader;
 import java.io.UncheckedIOException;
 import java.nio.file.Files;
+import java.nio.file.NoSuchFileException;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
@@ -31,6 +32,7 @@ import quorate.ConfigOptions;
 import quorate.Election;
 import quorate.Group;
 import quorate.Handler;
+import quorate.HealthCheck;
 import quorate.Held;
 import quorate.HeldLocks;
 import quorate.LockOptions;
@@ -184,8 +186,11 @@ public final class Driver {
           hold(command, client.election(name).campaign(command.get("value"), command.maxWait()));
       case "run_election" -> {
         var gate = new CompletableFuture<Void>();
+        HealthCheck health = command.text("health").map(Driver::leaderHealth).orElse(null);
         Worker worker =
-            client.election(name).run(command.get("value"), term -> lead(command, term, gate));
+            client
+                .election(name)
+                .run(command.get("value"), term -> lead(command, term, gate), health);
         keep(command, new GatedWorker(worker, gate));
       }
       case "leader" -> emitLeader(command, client.election(name).leader());
@@ -312,6 +317,7 @@ public final class Driver {
     command.duration("ttl").ifPresent(builder::ttl);
     command.duration("timeout").ifPresent(builder::timeout);
     command.text("ca").map(Path::of).ifPresent(builder::caFile);
+    command.text("session_dir").map(Path::of).ifPresent(builder::sessionDir);
     command.text("user").ifPresent(user -> builder.password(user, command.get("password")));
     command.text("token_file").ifPresent(file -> builder.token(() -> read(file)));
     trace = command.text("traceparent").map(Driver::remoteParent).orElse(Context.root());
@@ -437,6 +443,19 @@ public final class Driver {
       gate.join();
     }
     command.emit("deposed");
+  }
+
+  private static HealthCheck leaderHealth(String file) {
+    return () -> {
+      try {
+        while (Files.readString(Path.of(file)).contains("hang")) {
+          Thread.sleep(20);
+        }
+      } catch (NoSuchFileException e) {
+        return;
+      }
+      throw new IOException("sick");
+    };
   }
 
   private static void apply(Command command, Object values) throws Exception {

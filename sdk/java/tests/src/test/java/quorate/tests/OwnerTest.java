@@ -47,7 +47,7 @@ class OwnerTest extends MemberFixture {
     System.setErr(new PrintStream(log));
     try (Held outer = client.lock("job")) {
       // A stall may use up the wait before the claim is queued.
-      for (int attempt = 0; attempt < 20 && !log.toString().contains("reentrant"); attempt++) {
+      for (int attempt = 0; attempt < 20 && !log.toString().contains("this thread"); attempt++) {
         assertThrows(QuorateException.class, () -> client.lock("job", Duration.ofMillis(500)));
       }
       outer.check();
