@@ -256,7 +256,9 @@ class Command:
             "released", held.release() if hasattr(held, "release") else held.leave()
         )
 
-    async def run_election(self, name: str, value: str, stubborn: bool = False) -> None:
+    async def run_election(
+        self, name: str, value: str, stubborn: bool = False, health: str | None = None
+    ) -> None:
         async def lead(term: Any) -> None:
             self.emit("leading", token=term.token)
             await result(term.lost.wait())
@@ -264,7 +266,22 @@ class Command:
                 await self.work_on()
             self.emit("deposed")
 
-        made[self.id] = await result(self.q.election(name).run(value, as_handler(lead)))
+        def symptom() -> str | None:
+            with suppress(FileNotFoundError):
+                return Path(str(health)).read_text()
+            return None
+
+        async def check() -> None:
+            await until(lambda: "hang" not in (symptom() or ""))
+            if symptom() is not None:
+                raise ValueError("sick")
+
+        checking = (lambda: run_to_end(check())) if USES_THREADS else check
+        made[self.id] = await result(
+            self.q.election(name).run(
+                value, as_handler(lead), health=checking if health else None
+            )
+        )
 
     def emit_leader(self, leader: sdk.Leader | None) -> None:
         self.emit("leader", **(asdict(leader) if leader else {"value": None}))

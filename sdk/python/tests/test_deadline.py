@@ -142,9 +142,8 @@ def test_long_wait_behind_local_holder_is_logged(
                 lambda: any(each.is_queued for each in list(gates.get("locks/x", ())))
             )
             advance(201)
-            eventually(
-                lambda: "locks/x, which this process already holds" in caplog.text
-            )
+            warning = 'waiting for lock "x" after 200s; it is held in this process'
+            eventually(lambda: warning in caplog.text)
         waiter.result().release()
 
 

@@ -17,6 +17,7 @@ import pytest
 from waiting import TIMEOUT, eventually
 
 from quorate_client import Quorate
+from quorate_client.testing import Member
 
 REQUESTS = 16
 UWSGI = (
@@ -76,6 +77,24 @@ def test_uwsgi_needs_no_fork_hooks_when_master_has_no_threads(q: Quorate) -> Non
 def test_forked_child_can_reuse_lock_object_from_inherited_block(q: Quorate) -> None:
     program = Path(__file__).with_name("forked_block.py")
     subprocess.run([sys.executable, program], check=True, timeout=TIMEOUT)
+
+
+def test_dead_asyncio_waiter_leaves_the_queue_while_its_forked_child_runs(
+    q: Quorate, quorate_member: Member
+) -> None:
+    def waiters() -> object:
+        return q.request("GET", "locks/job").json()["waiting"]
+
+    command = [sys.executable, str(Path(__file__).with_name("forking_waiter.py"))]
+    pipe = subprocess.PIPE
+    with q.lock("job"), subprocess.Popen(command, stdin=pipe, stdout=pipe) as parent:
+        try:
+            eventually(waiters)
+            quorate_member.lose_lock(q, "signal")
+            assert parent.stdout and parent.stdout.readline() == b"forked\n"
+        finally:
+            parent.kill()
+        eventually(lambda: not waiters())
 
 
 @contextmanager

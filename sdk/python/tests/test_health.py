@@ -7,9 +7,11 @@ import asyncio
 import threading
 from queue import SimpleQueue
 
+import pytest
 from waiting import TIMEOUT, eventually
 
-from quorate_client import AsyncQuorate, Quorate
+from quorate_client import AsyncQuorate, Held, Quorate
+from quorate_client._core.recipes import leader_health
 
 
 def await_report(q: Quorate, version: int, status: str) -> None:
@@ -47,6 +49,26 @@ def test_hung_health_check_does_not_block_next_release(q: Quorate) -> None:
     finally:
         is_over.set()
     await_report(q, 2, "applied")
+
+
+def test_leader_whose_check_returns_false_steps_down_until_it_passes(
+    q: Quorate, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(leader_health, "TOLERANCE_SECONDS", 2)
+    is_healthy = threading.Event()
+    terms, errors = SimpleQueue[Held](), SimpleQueue[Exception]()
+
+    def lead(term: Held) -> None:
+        terms.put(term)
+        term.lost.wait()
+
+    q.election("e").run("a", lead, health=is_healthy.is_set, on_error=errors.put)
+    assert terms.get(timeout=TIMEOUT).lost.wait(TIMEOUT)
+    assert "returned False" in str(errors.get(timeout=TIMEOUT))
+    eventually(lambda: not q.election("e").leader())
+    assert terms.empty()
+    is_healthy.set()
+    assert terms.get(timeout=TIMEOUT)
 
 
 def test_close_cancels_async_health_check(q: Quorate) -> None:

@@ -1,6 +1,7 @@
 """Tests that common Python patterns never allow two holders or leak a lock."""
 
 import asyncio
+import gc
 import itertools
 import signal
 import sys
@@ -156,12 +157,17 @@ def test_interrupt_at_any_point_during_acquire_leaks_nothing(
             if is_point and is_ours and next(points) == point:
                 raise error
 
+        # A collection could finalize an earlier round's handle here, and Python
+        # discards whatever is raised in a finalizer.
+        gc.disable()
         try:
             sys.setprofile(interrupt)
             with client.lock(f"x{point}"):
                 sys.setprofile(None)
         except error:
             return True
+        finally:
+            gc.enable()
         assert next(points) <= point, "the client has swallowed the interrupt"
         return False
 

@@ -12,6 +12,7 @@ from ._core.base.options import Options, clean_token
 from ._core.base.runtime import Runtime
 from ._core.base.values import check_seconds
 from ._core.recipes.context import Context
+from ._core.sessions.directory import clean_session_dir
 from ._core.transport.channel import Channel
 from ._core.transport.decision import Kind
 from ._core.transport.request import Request
@@ -39,6 +40,7 @@ class BaseClient(ABC):
         name: str | None = None,
         ttl: float = 30,
         timeout: float = 30,
+        session_dir: str | os.PathLike[str] | None = None,
         on_state: OnState | None = None,
         on_error: OnError | None = None,
     ) -> None:
@@ -74,8 +76,15 @@ class BaseClient(ABC):
             ttl: How long a session lasts without a keepalive. Locks are considered lost
                 after two thirds of the TTL, so a holder can survive an outage of one
                 third of the TTL. A crashed process's locks stay held for up to the full
-                TTL.
+                TTL, unless you set `session_dir`.
             timeout: The time limit for calls that don't wait for other clients.
+            session_dir: A private, local directory that your service's processes share.
+                If one of them crashes, another closes its sessions, which frees its
+                locks without waiting for the TTL. The absolute path can be up to 70
+                bytes long, and is ignored outside Linux. Defaults to
+                `QUORATE_SESSION_DIR`, and an empty string means no directory. Calls
+                that need a session raise `OSError` if the directory is unusable. See
+                docs/recipes/crashes.md.
             on_state: A hook that receives the connection state. This is `connected`,
                 `suspended` (a request failed, but locks are still held), or `lost` (the
                 session and its locks are gone).
@@ -120,6 +129,8 @@ class BaseClient(ABC):
                     f"failed to read CA certificates from {ca_file}: it must be a PEM "
                     "file saved as UTF-8, not UTF-16"
                 ) from error
+        if session_dir is None:
+            session_dir = environment.get("QUORATE_SESSION_DIR", "")
         options = Options(
             endpoints=urls,
             endpoints_in_order=endpoints_in_order,
@@ -130,6 +141,7 @@ class BaseClient(ABC):
             name=name or socket.gethostname(),
             ttl=ttl,
             timeout=timeout,
+            session_dir=clean_session_dir(session_dir),
             on_state=on_state,
             on_error=on_error,
         )

@@ -14,6 +14,7 @@ from ._core.base.values import as_text, value_of
 from ._core.claims.claim import Target
 from ._core.claims.hold import Hold, Plan
 from ._core.recipes.context import Context
+from ._core.recipes.leader_health import LeaderHealth
 from ._core.recipes.service import Service
 from .handle import AsyncHeld, Held
 from .lock import AsyncLock, Lock
@@ -57,6 +58,7 @@ class Election(Blocking["AsyncElection"]):
         value: str,
         lead: Callable[[Held], None],
         *,
+        health: Callable[[], object] | None = None,
         on_error: OnError | None = None,
     ) -> Worker:
         """Campaign in the background, and run `lead` in a thread for each term.
@@ -67,11 +69,19 @@ class Election(Blocking["AsyncElection"]):
                 which happens when leadership is lost or when `stop` or `close` starts.
                 The client only resigns after `lead` returns, and then campaigns again
                 unless the worker has been stopped.
-            on_error: A hook that receives errors from `lead` and from the campaign.
+            health: A health check, which fails by raising an exception or returning
+                `False`. It runs in the background every second during a term. Once
+                failing or hanging checks add up to 10 seconds, `term.lost` is set, and
+                the client resigns when `lead` returns or after a third of the TTL. It
+                doesn't campaign again until `lead` has returned and a check has passed.
+            on_error: A hook that receives errors from `lead`, `health`, and the
+                campaign.
         """
         plan = self._inner._plan(value, None)
         make_handle = partial(Held, self._runtime)
-        campaign = _Campaign(self._inner._context, plan, lead, make_handle, on_error)
+        campaign = _Campaign(
+            self._inner._context, plan, lead, make_handle, health, on_error
+        )
         self._runtime.locked(campaign.start)
         return Worker(self._runtime, AsyncWorker(campaign))
 
@@ -107,6 +117,7 @@ class AsyncElection:
         value: str,
         lead: Callable[[AsyncHeld], Awaitable[object]],
         *,
+        health: Callable[[], object] | None = None,
         on_error: OnError | None = None,
     ) -> AsyncWorker:
         """Campaign in the background, and run `lead` in a task for each term.
@@ -114,10 +125,13 @@ class AsyncElection:
         If `lead` doesn't return when leadership is lost, or by the end of the drain
         period, the client cancels it and resigns a third of the TTL later.
 
+        `health` may be an `async def` function. It runs on the event loop, so it must
+        not block.
+
         This returns the worker. See `Election.run` for the arguments.
         """
         plan = self._plan(value, None)
-        campaign = _Campaign(self._context, plan, lead, AsyncHeld, on_error)
+        campaign = _Campaign(self._context, plan, lead, AsyncHeld, health, on_error)
         campaign.start()
         return AsyncWorker(campaign)
 
@@ -154,10 +168,14 @@ class _Campaign(Service):
         plan: Plan,
         lead: Callable[[Any], object],
         make_handle: Callable[[Hold], Held | AsyncHeld],
+        health: Callable[[], object] | None,
         on_error: OnError | None,
     ) -> None:
         super().__init__(context.channel, context.services, plan.name, on_error)
         self.channel.runtime.check_callable(lead)
+        if health is not None:
+            self.channel.runtime.check_callable(health)
+        self._health = health
         self._plan = plan
         self._lead = lead
         self._make_handle = make_handle
@@ -167,9 +185,22 @@ class _Campaign(Service):
         term = self._make_handle(hold)
         await hold.acquire()
         self.start_holder(hold, partial(self.channel.runtime.call, self._lead, term))
-        await self.changed.wait_for(lambda: not self.holders)
+        await self._wait_for_term(hold)
         await self.channel.changed.wait_for(lambda: not hold.is_winding_down)
         await sleep(self.channel.runtime, _SECONDS_BETWEEN_TERMS)
+
+    async def _wait_for_term(self, hold: Hold) -> None:
+        """Wait until the leader has stopped, and is healthy enough to lead again."""
+        if self._health is None:
+            await self.changed.wait_for(lambda: not self.holders)
+            return
+        checks = LeaderHealth(hold, self._health, self.on_error)
+        checks.start()
+        try:
+            await self.changed.wait_for(lambda: not self.holders)
+            await checks.wait_until_fit()
+        finally:
+            checks.stop()
 
 
 def _leader_of(document: dict[str, Any]) -> Leader:

@@ -15,6 +15,8 @@ from ._core.recipes.service import Service
 from ._core.sessions.use import Use
 from ._core.transport.request import Request
 
+_MemberId = tuple[str, int]
+
 
 @dataclass(frozen=True)
 class GroupMember:
@@ -78,14 +80,26 @@ class AsyncGroup:
 
     async def members(self) -> list[GroupMember]:
         """Return the group's members in the order they joined."""
-        return _members_of(await self._channel.call("GET", self._path))
+        group = await self._channel.call("GET", self._path)
+        return list(map(_member_of, group["members"]))
 
     async def observe(self) -> AsyncGenerator[list[GroupMember]]:
         """Yield the member list now and on every change, until the client closes."""
-        async with aclosing(self._channel.events(f"{self._path}/events")) as events:
+        members: dict[_MemberId, GroupMember] = {}
+        path, headers = f"{self._path}/events", {"quorate-members": "changes"}
+        async with aclosing(self._channel.events(path, headers)) as events:
             async for event in events:
-                if event.event == "members":
-                    yield _members_of(event.data)
+                match event.event:
+                    case "members":
+                        listed = event.data["members"]
+                        members = {_id_of(each): _member_of(each) for each in listed}
+                    case "joined":
+                        members[_id_of(event.data)] = _member_of(event.data)
+                    case "left":
+                        members.pop(_id_of(event.data), None)
+                    case _:
+                        continue
+                yield list(members.values())
 
 
 class AsyncMembership:
@@ -128,8 +142,9 @@ class _Presence(Service):
         await self.use.sessions.wait_for_deletion(self._session, deadline)
 
 
-def _members_of(group: dict[str, Any]) -> list[GroupMember]:
-    return [
-        GroupMember(as_text(value_of(member)), member["session"])
-        for member in group["members"]
-    ]
+def _member_of(document: dict[str, Any]) -> GroupMember:
+    return GroupMember(as_text(value_of(document)), document["session"])
+
+
+def _id_of(document: dict[str, Any]) -> _MemberId:
+    return document["session"], document["create_revision"]

@@ -214,7 +214,9 @@ def _conditions(revision: int | None, fence: Fence | None) -> dict[str, str]:
 
 
 def _key_of(document: dict[str, Any]) -> str:
-    return as_text(decode(document["key"], document.get("key_encoding")))
+    key: str = document["key"]
+    encoding = document.get("key_encoding")
+    return as_text(decode(key, encoding)) if encoding == "base64" else key
 
 
 def _entry_of(document: dict[str, Any]) -> Entry:

@@ -27,7 +27,12 @@ def quorate_member(
     _quorate_process.namespace = f"test-{uuid.uuid4().hex}"
     monkeypatch.setenv("QUORATE", _quorate_process.url)
     monkeypatch.setenv("QUORATE_NAMESPACE", _quorate_process.namespace)
-    for name in ("QUORATE_TOKEN", "QUORATE_CA_FILE", "QUORATE_ENDPOINTS_IN_ORDER"):
+    for name in (
+        "QUORATE_TOKEN",
+        "QUORATE_CA_FILE",
+        "QUORATE_ENDPOINTS_IN_ORDER",
+        "QUORATE_SESSION_DIR",
+    ):
         monkeypatch.delenv(name, raising=False)
     yield _quorate_process
     _quorate_process.end_outage()

@@ -20,6 +20,7 @@ from weakref import WeakSet
 
 import aiohttp
 from aiohttp.abc import AbstractResolver, ResolveResult
+from aiohttp.client_proto import ResponseHandler
 from aiohttp.connector import Connection
 from yarl import URL
 
@@ -32,6 +33,7 @@ from .runtime import (
     HandshakeClosed,
     OnConnected,
     clock,
+    disown_socket,
     is_background,
 )
 
@@ -39,6 +41,24 @@ Pool = Literal["short", "long", "new"]
 
 sending = ContextVar["AsyncioExchange"]("sending")
 """The current task's exchange, since aiohttp passes no context to its connector."""
+
+connections = WeakSet[ResponseHandler]()
+"""Every connection that this process's clients have opened."""
+
+
+def disown_connections() -> None:
+    """Keep a forked child from holding its parent's connections open.
+
+    A parent that dies only leaves the wait queues once its session stream has closed.
+    """
+    while connections:
+        transport = connections.pop().transport
+        if transport and (inherited := transport.get_extra_info("socket")):
+            disown_socket(inherited.fileno())
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=disown_connections)
 
 
 class AsyncioRuntime:
@@ -191,6 +211,7 @@ class AsyncioExchange:
         is_long: bool,
     ) -> None:
         self.respond_by: float | None = None
+        self.waits_forever = False
         self.is_reused = False
         self.may_be_sent = False
         self.was_repeated = False
@@ -206,7 +227,7 @@ class AsyncioExchange:
         self, method: str, path: str, headers: Mapping[str, str], body: bytes | None
     ) -> tuple[int, dict[str, str]]:
         sending.set(self)
-        connect = self.timeout if self.respond_by else None
+        connect = self.timeout if self.respond_by or self.waits_forever else None
         if self.respond_by:
             self.timeout = max(self.respond_by - clock(), 0.001)
         total = None if self._is_long else self.timeout
@@ -269,8 +290,9 @@ class AsyncioExchange:
         self._step = future
         if self._is_aborted:
             future.cancel()
+        timeout = None if self.waits_forever else self.timeout
         try:
-            await asyncio.wait([future], timeout=self.timeout)
+            await asyncio.wait([future], timeout=timeout)
         finally:
             is_pending = future.cancel()
         if is_pending:
@@ -322,7 +344,6 @@ class Connector(aiohttp.TCPConnector):
     def __init__(self, on_connected: OnConnected, **options: Any) -> None:
         super().__init__(**options)
         self._on_connected = on_connected
-        self._used = WeakSet[object]()
 
     async def connect(
         self, req: aiohttp.ClientRequest, *arguments: Any, **options: Any
@@ -335,9 +356,10 @@ class Connector(aiohttp.TCPConnector):
                 raise error from HandshakeClosed(clock() - began)
             raise
         exchange = sending.get()
-        exchange.is_reused = connection.protocol in self._used
+        assert connection.protocol is not None
+        exchange.is_reused = connection.protocol in connections
         if not exchange.is_reused:
-            self._used.add(connection.protocol)
+            connections.add(connection.protocol)
             self._on_connected(clock() - began)
         elif exchange.respond_by and not is_open(connection):
             connection.close()

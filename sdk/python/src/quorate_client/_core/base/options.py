@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cached_property
+from pathlib import Path
 
 from .diagnostics import OnError, OnState
 from .endpoints import EndpointUrl, segment
@@ -19,6 +20,7 @@ class Options:
     name: str
     ttl: float
     timeout: float
+    session_dir: Path | None
     on_state: OnState | None
     on_error: OnError | None
 

@@ -5,10 +5,13 @@ runtimes run one coroutine at a time and only switch at an `await`, so the proto
 doesn't need any locks.
 """
 
+import os
+import socket
 import ssl
 import sys
 import time
 from collections.abc import Callable, Coroutine, Mapping
+from contextlib import suppress
 from contextvars import ContextVar
 from math import inf
 from typing import Any, Protocol
@@ -33,6 +36,16 @@ def clock() -> float:
         # On macOS, this clock keeps running during sleep, unlike `time.monotonic`.
         return time.clock_gettime(time.CLOCK_MONOTONIC)
     return time.monotonic()
+
+
+def disown_socket(descriptor: int) -> None:
+    """Replace an inherited socket with a dead one so that a forked child can't read it.
+
+    This also ensures that the connection really closes when the parent closes it or
+    dies.
+    """
+    with suppress(OSError), socket.socket() as dead:
+        os.dup2(dead.fileno(), descriptor, inheritable=False)
 
 
 class Waiter(Protocol):
@@ -89,13 +102,18 @@ class Exchange(Protocol):
 
     A request that isn't safe to repeat sets `respond_by`. In that case `timeout` only
     covers connection setup, since giving up on a slow response would fail the whole
-    call.
+    call. The same goes for a long exchange that sets `waits_forever`.
     """
 
     respond_by: float | None
-    may_be_sent: bool
-    was_repeated: bool
+    waits_forever: bool
     timeout: float
+
+    @property
+    def may_be_sent(self) -> bool: ...
+
+    @property
+    def was_repeated(self) -> bool: ...
 
     async def send(
         self, method: str, path: str, headers: Mapping[str, str], body: bytes | None
@@ -175,6 +193,9 @@ class Event:
     def set(self) -> None:
         self.is_set = True
         self.notify()
+
+    def clear(self) -> None:
+        self.is_set = False
 
     def notify(self) -> None:
         """Make every pending `wait_for` check its condition again."""

@@ -27,6 +27,7 @@ from .runtime import (
     HandshakeClosed,
     OnConnected,
     clock,
+    disown_socket,
     is_background,
 )
 
@@ -294,6 +295,7 @@ class ThreadExchange:
         self, runtime: ThreadRuntime, endpoint: Endpoint, timeout: float, idle: Pool
     ) -> None:
         self.respond_by: float | None = None
+        self.waits_forever = False
         self.may_be_sent = False
         self.was_repeated = False
         self.timeout = timeout
@@ -317,8 +319,9 @@ class ThreadExchange:
         def round_trip() -> HTTPResponse:
             if self.respond_by:
                 self.timeout = max(self.respond_by - clock(), 0.001)
-            if connection.sock.gettimeout() != self.timeout:
-                connection.sock.settimeout(self.timeout)
+            timeout = None if self.waits_forever else self.timeout
+            if connection.sock.gettimeout() != timeout:
+                connection.sock.settimeout(timeout)
             self.may_be_sent = True
             connection.request(method, self._endpoint.url.prefix + path, body, headers)
             return connection.getresponse()
@@ -374,14 +377,8 @@ class ThreadExchange:
             self._connection.close()
 
     def disown(self) -> None:
-        """Replace the socket with a dead one so that a forked child can't read from it.
-
-        This also ensures that the connection really closes when the parent closes it.
-        """
-        inherited = self._socket or self._connection.sock
-        if inherited:
-            with suppress(OSError), socket.socket() as dead:
-                os.dup2(dead.fileno(), inherited.fileno(), inheritable=False)
+        if inherited := self._socket or self._connection.sock:
+            disown_socket(inherited.fileno())
 
     def _connect(self) -> float:
         """Open the connection and return how many seconds that took."""

@@ -10,6 +10,7 @@ A signal handler can raise between any two calls, so `release_in_background` has
 in every state, even after an interrupted release.
 """
 
+import json
 import secrets
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -46,6 +47,12 @@ class Target:
     def name(self) -> str:
         return unquote(self.resource)
 
+    @property
+    def description(self) -> str:
+        """The resource as it appears in a sentence, such as `lock "report"`."""
+        collection, _, name = self.name.partition("/")
+        return f"{collection.removesuffix('s')} {json.dumps(name, ensure_ascii=False)}"
+
 
 class Claim(Use):
     """A single caller's claim.
@@ -79,17 +86,14 @@ class Claim(Use):
             await self._pass_gate(wait.until)
         if self.target.limit and not self.target.limit.is_declared:
             await self.target.limit.declare(self.channel, wait.deadline)
-        while True:
-            with suppress(SessionEnded):
-                if await self._wait_for_grant(await self.attach(wait.deadline), wait):
-                    return self._leave_gate()
-            # The claim or its session was lost while we were waiting, so rejoin the
-            # queue under a new ID.
-            self._withdraw()
-            self.channel.check_may_wait()
-            self.key = secrets.token_hex(12)
-            self.document = {}
-            self.is_queued = False
+        self.is_waiting = True
+        try:
+            await self._queue_until_granted(wait)
+        finally:
+            self.is_waiting = False
+            if self.session:
+                self.session.stream.on_wait_over()
+        self._leave_gate()
 
     async def try_release(self) -> bool:
         """Release or withdraw the claim, and wait briefly for an acknowledgment.
@@ -149,9 +153,9 @@ class Claim(Use):
         if clock() >= self._log_wait_at and self._has_local_holder(session):
             self._log_wait_at = inf
             log.warning(
-                "still waiting for %s, which this process already holds; "
-                "locks are not reentrant",
-                self.target.name,
+                "still waiting for %s after %gs; it is held in this process",
+                self.target.description,
+                round(session.lease.deadline.interval, 1),
             )
 
     @property
@@ -190,6 +194,20 @@ class Claim(Use):
         )
         self.channel.check_may_wait()
 
+    async def _queue_until_granted(self, wait: Wait) -> None:
+        while True:
+            with suppress(SessionEnded):
+                if await self._wait_for_grant(await self.attach(wait.deadline), wait):
+                    return
+                self.has_lost_place = True
+            # The claim or its session was lost while we were waiting, so rejoin the
+            # queue under a new ID.
+            self.channel.check_may_wait()
+            self._withdraw()
+            self.key = secrets.token_hex(12)
+            self.document = {}
+            self.is_queued = False
+
     async def _wait_for_grant(self, session: Session, wait: Wait) -> bool:
         """Wait for a grant under the current ID, returning False if the claim is
         removed.
@@ -202,15 +220,22 @@ class Claim(Use):
             # The grant event may be delayed, so when time runs out, one last PUT
             # decides whether we get the lock or raise `LockHeld`.
             is_last_try = clock() >= wait.until
+            earlier_revision = self._revision
             try:
                 self.document = await self._put(session, wait.deadline, is_last_try)
             except Problem as problem:
                 if problem.code == "claim-lost":
                     return False
+                if problem.code == "lock-held":
+                    session.contention.set()
+                    raise self._lock_held(problem.document) from None
                 await self._create_semaphore_or_raise(problem, wait.deadline)
                 continue
             if "token" in self.document:
                 break
+            session.contention.set()
+            if earlier_revision not in (0, self._revision):
+                self.has_lost_place = True  # This PUT recreated a withdrawn claim.
             if is_last_try:
                 raise self._lock_held(self.document)
             if not self.is_queued:
@@ -249,8 +274,6 @@ class Claim(Use):
     async def _create_semaphore_or_raise(
         self, problem: Problem, deadline: float
     ) -> None:
-        if problem.code == "lock-held":
-            raise self._lock_held(problem.document) from None
         if problem.code != "semaphore-not-found" or not self.target.limit:
             raise problem
         await self.target.limit.declare(self.channel, deadline)

@@ -1,8 +1,8 @@
 """Takes messages from a queue, runs their handlers, and settles the results.
 
-A consumer has at most one take request in flight, and only sends it when a handler slot
-is free. As a result, the client never buffers messages, and stopping only has to
-withdraw a single request.
+Every take request reserves a free handler, so the client never buffers messages. The
+service's own task sends the one take that waits for a message. While there's a backlog,
+it's joined by *extra takes*, which don't wait and so never have to be aborted.
 """
 
 from collections.abc import Callable
@@ -10,20 +10,23 @@ from dataclasses import dataclass
 from math import inf
 from typing import Any
 
-from ...errors import LockLost
+from ...errors import Closed, LockLost
 from ...message import Message
 from ..base.diagnostics import OnError
 from ..base.endpoints import segment
 from ..base.retry import POLL_SECONDS
+from ..base.runtime import Task
 from ..base.values import check_counts, check_seconds, fields, value_of
 from ..sessions.holder import Holder
-from ..sessions.lease import retry
+from ..sessions.lease import report, retry
 from ..sessions.ledger import unhandled_nack
 from ..sessions.session import Session
 from ..sessions.use import Use
 from ..transport.request import Request
 from .context import Context
 from .service import Service
+
+MOST_TAKES = 32
 
 
 @dataclass(frozen=True)
@@ -49,34 +52,89 @@ class Consumer(Service):
         self.work = work
         self.sessions = context.sessions
         self._use = Use(self.sessions)
+        # How many takes may be in flight, including the one that waits.
+        self._allowed_takes = 1
+        self._extra_takes: dict[Request, Task] = {}
 
     async def step(self) -> None:
-        await self.changed.wait_for(lambda: len(self.holders) < self.work.workers)
+        await self.changed.wait_for(lambda: self._room_for_takes() > 0)
         await self.sessions.back_off()
         deadline = self.channel.deadline()
         session = await self._use.attach(deadline)
-        body = fields(
-            session=session.lease.id,
-            wait=POLL_SECONDS,
-            max_attempts=self.work.max_attempts,
-        )
-        request = Request("POST", f"{self.path}/claims", body, poll=POLL_SECONDS)
-        with session.ledger.taking(self.path):
-            response = await session.lease.send(request, deadline + POLL_SECONDS)
-            if document := response.json():
-                delivery = Delivery(self, session, document)
-                self.start_holder(delivery, delivery.handle)
+        request = self._take_request(session, wait=POLL_SECONDS)
+        await self._take(session, request, deadline + POLL_SECONDS)
+        self._start_extra_takes()
+
+    def on_holder_done(self) -> None:
+        self._start_extra_takes()
 
     async def finish(self) -> None:
-        session = self._use.session
         try:
-            if session and session.opening_done.is_set and session.lease.is_alive():
+            for take in list(self._extra_takes.values()):
+                await take.done.wait()
+            if session := self._open_session():
                 await self._withdraw_take(session)
         finally:
             self._use.detach()
 
+    def _room_for_takes(self) -> int:
+        """Return how many takes fit next to the extra takes that are in flight."""
+        free_handlers = self.work.workers - len(self.holders)
+        return min(free_handlers, self._allowed_takes) - len(self._extra_takes)
+
+    def _open_session(self) -> Session | None:
+        session = self._use.session
+        is_open = session and session.opening_done.is_set and session.lease.is_alive()
+        return session if is_open else None
+
+    def _start_extra_takes(self) -> None:
+        if self.is_stopping or not (session := self._open_session()):
+            return
+        # The last place belongs to the take that waits, whether or not it's in flight.
+        for _ in range(self._room_for_takes() - 1):
+            request = self._take_request(session, wait=None)
+            take = self._take_extra(session, request)
+            self._extra_takes[request] = self.channel.runtime.spawn(take)
+
+    async def _take_extra(self, session: Session, request: Request) -> None:
+        try:
+            await self._take(session, request, self.channel.deadline())
+        except Exception as error:
+            report(self.channel, self.subject, error, self.on_error)
+        finally:
+            del self._extra_takes[request]
+            self.changed.notify()
+        self._start_extra_takes()
+
+    def _take_request(self, session: Session, wait: float | None) -> Request:
+        body = fields(
+            session=session.lease.id,
+            wait=wait,
+            max_attempts=self.work.max_attempts,
+        )
+        return Request("POST", f"{self.path}/claims", body, poll=wait or 0)
+
+    async def _take(self, session: Session, request: Request, deadline: float) -> None:
+        taken = None
+        try:
+            with session.ledger.taking(self.path):
+                response = await session.lease.send(
+                    request, deadline, check=self._check_running
+                )
+                if taken := response.json():
+                    # If we're stopping, this returns the message without handling it.
+                    delivery = Delivery(self, session, taken)
+                    self.start_holder(delivery, delivery.handle)
+        finally:
+            grown = min(self._allowed_takes + 1, MOST_TAKES)
+            self._allowed_takes = grown if taken else 1
+
+    def _check_running(self) -> None:
+        if self.is_stopping:
+            raise Closed("the worker has stopped")
+
     async def _withdraw_take(self, session: Session) -> None:
-        """Requeue any message that a member assigned to the aborted take request."""
+        """Requeue any message that a member assigned to an unanswered take request."""
 
         async def withdraw() -> None:
             if session.lease.is_alive():

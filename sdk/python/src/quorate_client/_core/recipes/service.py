@@ -53,6 +53,10 @@ class Service(ABC):
         """Clean up after the last step. A drain waits for this hook to return."""
         return
 
+    def on_holder_done(self) -> None:
+        """Handle a holder leaving `holders`."""
+        return
+
     async def report_failure(self, error: BaseException) -> None:
         """Handle an application exception that is about to make the client close."""
         return
@@ -120,6 +124,7 @@ class Service(ABC):
         finally:
             self.holders.discard(holder)
             self.changed.notify()
+        self.on_holder_done()
 
     async def _call(self, holder: Holder, function: Function) -> None:
         handler_owner.set(self)

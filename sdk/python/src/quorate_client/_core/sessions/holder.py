@@ -118,6 +118,13 @@ class Holder(ABC):
         else:
             await self._give_up()
 
+    def reach_limit(self, reason: str) -> None:
+        """End the hold as if its time limit had been reached, unless it's over."""
+        if self.is_running and not self.loss:
+            self.limit_reason = reason
+            self.hold_until = clock()
+            self.check_limit()
+
     def check_limit(self) -> None:
         if clock() >= self.hold_until:
             self.scope.interrupt()

@@ -3,7 +3,6 @@
 import os
 import secrets
 from collections.abc import Awaitable, Callable
-from functools import partial
 from math import inf
 
 from ...errors import Closed, Problem, Unavailable
@@ -92,12 +91,25 @@ class Lease:
                 raise
 
     async def send(
-        self, request: Request, deadline: float, *, to_release: bool = False
+        self,
+        request: Request,
+        deadline: float,
+        *,
+        to_release: bool = False,
+        check: Callable[[], None] | None = None,
     ) -> Response:
-        """Send a request, raising `SessionEnded` if the session terminates."""
-        check = partial(self.check, to_release=to_release)
+        """Send a request, raising `SessionEnded` if the session terminates.
+
+        `check` runs before each attempt, and can raise to prevent it.
+        """
+
+        def check_needed() -> None:
+            self.check(to_release=to_release)
+            if check:
+                check()
+
         try:
-            return await self.channel.transport.send(request, deadline, check)
+            return await self.channel.transport.send(request, deadline, check_needed)
         except Problem as problem:
             if problem.code != "session-not-found":
                 raise
@@ -124,17 +136,24 @@ async def retry(
     step: Callable[[], Awaitable[object]],
     on_error: OnError | None = None,
 ) -> None:
-    """Retry background work until it succeeds, reporting errors along the way.
-
-    We don't report that the session ended or the client closed, since the application
-    already knows.
-    """
+    """Retry background work until it succeeds, reporting errors along the way."""
     backoff = Backoff()
     while True:
         try:
             await step()
             return
         except Exception as error:
-            if not channel.is_closed and not isinstance(error, SessionEnded | Closed):
-                channel.hooks.report(subject, error, on_error)
+            report(channel, subject, error, on_error)
         await sleep(channel.runtime, backoff.next())
+
+
+def report(
+    channel: Channel, subject: str, error: Exception, on_error: OnError | None
+) -> None:
+    """Report an error from background work.
+
+    We don't report that the session ended or the client closed, since the application
+    already knows.
+    """
+    if not channel.is_closed and not isinstance(error, SessionEnded | Closed):
+        channel.hooks.report(subject, error, on_error)

@@ -36,6 +36,13 @@ class Ledger:
     def is_releasing(self) -> bool:
         return bool(self._releasing)
 
+    @property
+    def has_queued_claim(self) -> bool:
+        return any(entry.is_queued for entry in self.entries.values())
+
+    def waiters(self) -> list[Listener]:
+        return [entry for entry in self.entries.values() if entry.is_waiting]
+
     def reconcile(self, state: Mapping[str, Any]) -> None:
         """Reconcile the lists in a keepalive response.
 

@@ -7,11 +7,17 @@ class Listener:
     """An entry in a session's ledger. Subclasses override the callbacks they need.
 
     Attributes:
-        is_queued: Whether the entry is waiting for a grant, in which case the stream
+        is_waiting: Whether the entry is a claim that's being acquired. A member may
+            have queued it before we hear back, so the stream must stay open.
+        is_queued: Whether the entry is known to be queued, in which case the stream
             must reconnect without delay.
+        has_lost_place: Whether a member has dropped the entry from the queue during
+            this acquisition.
     """
 
+    is_waiting = False
     is_queued = False
+    has_lost_place = False
 
     def on_granted(self, create_revision: int) -> None:
         """Handle a stream event saying that a claim with this entry's key was

@@ -17,8 +17,10 @@ from ..base.retry import GRACE_SECONDS, SHORTEST_CALL_SECONDS
 from ..base.runtime import Task, clock, sleep
 from ..transport.channel import Channel
 from ..transport.request import Request
+from .directory import SessionSocket
 from .holder import Holder
 from .lease import Lease
+from .scanner import Scanner
 from .session import Session
 
 DELETE_RETRY_SECONDS = 1.0
@@ -32,6 +34,7 @@ class SessionPool:
         self._undeleted: list[str] = []
         # The earliest time to open another session after a missed deadline.
         self._reopen_at = 0.0
+        self._scanner = Scanner(channel)
 
     async def back_off(self, deadline: float = inf, *, dedicated: bool = False) -> None:
         """Back off before opening a session, for at most half of the remaining time.
@@ -102,6 +105,7 @@ class SessionPool:
         self._tasks = {}
         self._undeleted = []
         self._reopen_at = 0.0
+        self._scanner = Scanner(self.channel)
 
     def _shared(self) -> Session | None:
         for session in self._tasks:
@@ -112,10 +116,12 @@ class SessionPool:
 
     async def _run(self, session: Session) -> None:
         request = session.lease.open_request()
+        socket = None
         try:
             if await session.open(request):
+                socket = self._listen(session)
                 self._admit_uses(session)
-                await session.keep_alive()
+                await self._keep_alive_and_scan(session)
                 self._lose_if_overdue(session)
                 if not session.lease.is_gone:
                     await self.channel.changed.wait_for(lambda: not session.holders)
@@ -123,7 +129,13 @@ class SessionPool:
                 return  # The session was never created.
             if not session.lease.is_gone:
                 await self._delete(session.lease)
+            if socket and session.holders:
+                self.channel.runtime.spawn(self._close_after_holders(session, socket))
         finally:
+            # If the event loop shuts down before the holders do, the socket stays open
+            # until the process exits.
+            if socket and not session.holders:
+                socket.close()
             session.end("the client stopped")
             session.lease.is_closing = False
             self._tasks.pop(session, None)
@@ -132,6 +144,33 @@ class SessionPool:
                 # Any releases sent after the client closed will have opened new
                 # connections.
                 await self.channel.runtime.close()
+
+    def _listen(self, session: Session) -> SessionSocket | None:
+        """Create the session's socket, or fail the session if that isn't possible."""
+        directory = self.channel.options.session_dir
+        if directory and not session.lease.ended.is_set:
+            try:
+                return SessionSocket(directory, session.lease.id, session.scope)
+            except OSError as error:
+                session.fail_opening(error)
+        return None
+
+    async def _close_after_holders(
+        self, session: Session, socket: SessionSocket
+    ) -> None:
+        await self.channel.changed.wait_for(lambda: not session.holders)
+        socket.close()
+
+    async def _keep_alive_and_scan(self, session: Session) -> None:
+        directory = self.channel.options.session_dir
+        scans = None
+        if directory and not session.lease.ended.is_set:
+            scans = self.channel.runtime.spawn(self._scanner.run(session, directory))
+        try:
+            await session.keep_alive()
+        finally:
+            if scans:
+                scans.cancel()
 
     def _admit_uses(self, session: Session) -> None:
         """Unblock the session's users, and clear the backoff since the cluster is

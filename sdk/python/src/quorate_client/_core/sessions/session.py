@@ -36,6 +36,13 @@ class Session:
         self.holders: set[Holder] = set()
         # Set when the session is ready, or if it terminates before then.
         self.opening_done = Event(channel.runtime)
+        # Identifies the cluster and namespace, once the session has opened.
+        self.scope = ""
+        # Set once dead processes' sessions have been closed, if there could be any.
+        self.first_scan_done = Event(channel.runtime)
+        self.first_scan_done.is_set = not channel.options.session_dir
+        # Set when a claim finds its lock held, possibly by a dead process.
+        self.contention = Event(channel.runtime)
         self._channel = channel
         self._used_at = clock()
         self._opening_error: Exception | None = None
@@ -60,6 +67,7 @@ class Session:
                 request = self.lease.keepalive_request()
                 await self.lease.send(request, inf)
             lifetime = response.json()
+            self.scope = lifetime.get("scope") or ""
             self.lease.deadline = Deadline(
                 request.sent_at,
                 lifetime["keepalive_interval_ms"] / 1000,
@@ -69,10 +77,14 @@ class Session:
         except SessionEnded:
             return False
         except Exception as error:
-            self._opening_error = error
-            self.end(str(error))
+            self.fail_opening(error)
             return False
         return True
+
+    def fail_opening(self, error: Exception) -> None:
+        """Terminate the session, and raise `error` in the calls that wait for it."""
+        self._opening_error = error
+        self.end(str(error))
 
     async def wait_for_opening(self, deadline: float) -> None:
         """Wait for the session to open.
@@ -89,6 +101,8 @@ class Session:
                 self._waiter_deadlines.remove(deadline)
         if self._opening_error:
             raise self._opening_error
+        # A slow scan must leave the call enough time to do its own work.
+        await self.first_scan_done.wait((clock() + deadline) / 2)
 
     async def keep_alive(self) -> None:
         """Renew the session until it terminates or misses its deadline."""
@@ -163,6 +177,7 @@ class Session:
         if not self.lease.ended.is_set:
             self.lease.ended.set()
             self.opening_done.set()
+            self.first_scan_done.set()
             self._channel.transport.failover.on_session_end(self)
             self.stream.close()
             for listener in list(self.ledger.entries.values()):

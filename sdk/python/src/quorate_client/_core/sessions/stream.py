@@ -2,6 +2,9 @@
 
 The stream isn't needed for safety, since the next keepalive would reveal the same
 grants and losses.
+
+It also takes a crashed process out of the queue, because we ask the member to withdraw
+the session's queued claims when the connection closes.
 """
 
 from contextlib import aclosing
@@ -9,11 +12,13 @@ from typing import Any
 
 from ..base.retry import Backoff
 from ..base.runtime import Event, Task, sleep
+from ..transport.parking import Parking
 from ..transport.request import Request
 from .lease import Lease
 from .ledger import Ledger, key_of
 
 LONGEST_SILENCE_SECONDS = 20.0
+ON_CLOSE = "quorate-on-close"
 
 
 class SessionStream:
@@ -23,6 +28,8 @@ class SessionStream:
         self._ledger = ledger
         self._channel = lease.channel
         self._task: Task | None = None
+        self._parking = Parking(lambda: lease.is_alive() and bool(ledger.waiters()))
+        self._omits_on_close = False
         # Set by the first keepalive that's acknowledged after the stream breaks.
         self._renewed = Event(self._channel.runtime)
 
@@ -39,9 +46,22 @@ class SessionStream:
     def allow_reconnect(self) -> None:
         self._renewed.set()
 
+    def on_wait_over(self) -> None:
+        """If no claim is waiting, go back to a single stream that has the header."""
+        is_usual = not (self._parking.readers or self._omits_on_close)
+        if is_usual or self._ledger.waiters() or not self._lease.is_alive():
+            return
+        self._parking.close_all()
+        if self._omits_on_close:
+            self._omits_on_close = False
+            self.close()
+            self.open()
+
     def close(self) -> None:
+        self._parking.close_all()
         if self._task:
             self._task.cancel()
+            self._task = None
 
     async def _follow(self) -> None:
         silence = min(2 * self._lease.deadline.interval, LONGEST_SILENCE_SECONDS)
@@ -49,6 +69,7 @@ class SessionStream:
         request = Request("GET", f"{self._lease.path}/events", poll=silence)
         request.phase, request.on_error = "resuming", self._lease.handle_error
         while self._lease.is_alive():
+            self._choose_on_close(request)
             try:
                 async with aclosing(self._channel.transport.stream(request)) as events:
                     async for event in events:
@@ -64,6 +85,21 @@ class SessionStream:
             await sleep(self._channel.runtime, backoff.next())
             await self._wait_unless_urgent()
 
+    def _choose_on_close(self, request: Request) -> None:
+        """Decide whether closing the next connection should withdraw queued claims.
+
+        A proxy that keeps cutting streams could starve a waiter, so we stop asking for
+        that once one has lost its place.
+        """
+        may_starve = any(waiter.has_lost_place for waiter in self._ledger.waiters())
+        self._omits_on_close = may_starve or not self._parking.has_room
+        if self._omits_on_close:
+            request.headers.pop(ON_CLOSE, None)
+            request.parking = None
+        else:
+            request.headers[ON_CLOSE] = "withdraw-queued"
+            request.parking = self._parking
+
     async def _wait_unless_urgent(self) -> None:
         """Wait for the next keepalive and the pacing delay, unless a claim is queued.
 
@@ -72,7 +108,7 @@ class SessionStream:
         """
 
         def is_urgent() -> bool:
-            return any(entry.is_queued for entry in self._ledger.entries.values())
+            return self._ledger.has_queued_claim
 
         await self._renewed.wait_for(lambda: self._renewed.is_set or is_urgent())
         await self._channel.transport.pacing.wait_to_reconnect(self._renewed, is_urgent)

@@ -6,7 +6,8 @@
 4. `credentials`: Access tokens and logins.
 5. `permits`: A semaphore.
 6. `request`: A request and the state of its attempts.
-7. `decision`: What to do after a failed attempt.
-8. `rotation`: Endpoints and name resolution.
-9. `pacing`: Delays and timeouts that adapt to load.
+7. `parking`: Keeps a stream's connection open after the client has moved on.
+8. `decision`: What to do after a failed attempt.
+9. `rotation`: Endpoints and name resolution.
+10. `pacing`: Delays and timeouts that adapt to load.
 """

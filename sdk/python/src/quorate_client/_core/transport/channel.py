@@ -58,10 +58,14 @@ class Channel:
         check = self.check_may_wait if request.poll else self.check_open
         return await self.transport.send(request, deadline or self.deadline(), check)
 
-    async def events(self, path: str) -> AsyncGenerator[StreamEvent]:
+    async def events(
+        self, path: str, headers: Mapping[str, str] | None = None
+    ) -> AsyncGenerator[StreamEvent]:
         """Yield a stream's events, reconnecting as needed, until the client closes."""
         self.check_may_wait()
-        request = Request("GET", path, poll=STREAM_SILENCE_SECONDS)
+        request = Request(
+            "GET", path, None, dict(headers or {}), poll=STREAM_SILENCE_SECONDS
+        )
         backoff = Backoff()
         while self.may_wait():
             with suppress(AttemptFailed):

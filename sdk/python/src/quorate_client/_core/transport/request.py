@@ -9,6 +9,7 @@ from ...errors import Unavailable
 from ..base.endpoints import Endpoint
 from ..base.values import encode
 from .decision import Action, Kind, Phase, Result
+from .parking import Parking
 
 
 @dataclass(eq=False, repr=False)
@@ -49,6 +50,8 @@ class Request:
     # Whether an earlier attempt at this keepalive is still in flight. That attempt may
     # be in the middle of logging in.
     is_hedge: bool = False
+    # Where to leave a stream's connection instead of closing it.
+    parking: Parking | None = None
 
     def __post_init__(self) -> None:
         # Returns the earliest deadline of any call that's waiting for this background

@@ -20,6 +20,7 @@ from .credentials import Credentials
 from .decision import Result, decide
 from .failover import Failover
 from .pacing import ATTEMPT_SECONDS, Pacing
+from .parking import ParkableExchange
 from .permits import Permits
 from .request import AttemptFailed, Request
 
@@ -98,6 +99,7 @@ class Transport:
         A heartbeat is yielded as None. Errors are the same as for `attempt`.
         """
         request.headers["accept"] = "application/x-ndjson"
+        request.headers["quorate-heartbeat"] = "10s"
         request.is_stream = True
         if request.phase == "open":
             request.phase = "resuming"
@@ -178,6 +180,13 @@ class Transport:
         exchange.respond_by = request.respond_by
         request.sent_to = endpoint
         endpoint.exchanges += 1
+        if request.parking:
+            # The connection may outlive the attempt, so it's counted separately.
+            endpoint.exchanges += 1
+            on_closed = partial(self._stop_using, endpoint)
+            exchange = ParkableExchange(
+                self._runtime, exchange, request.parking, on_closed
+            )
         if request.poll:
             self.failover.waits[exchange] = request
         return exchange
@@ -204,6 +213,9 @@ class Transport:
     def _end(self, exchange: Exchange, endpoint: Endpoint) -> None:
         self.failover.waits.pop(exchange, None)
         exchange.close()
+        self._stop_using(endpoint)
+
+    def _stop_using(self, endpoint: Endpoint) -> None:
         endpoint.exchanges -= 1
         self.endpoints.disconnect_if_dropped(endpoint)
 

@@ -2,8 +2,9 @@
 
 import dataclasses
 from collections.abc import Mapping
+from functools import lru_cache
 from types import NoneType, UnionType
-from typing import Annotated, Any, Literal, Union, get_args, get_origin
+from typing import Annotated, Any, Literal, Union, get_args, get_origin, get_type_hints
 
 
 def alternatives(expected: Any) -> list[Any]:
@@ -27,6 +28,12 @@ def is_flat(expected: Any) -> bool:
 
 def is_pydantic(expected: Any) -> bool:
     return getattr(expected, "__pydantic_root_model__", None) is False
+
+
+@lru_cache(maxsize=256)
+def types_of(model: Any) -> Mapping[str, Any]:
+    """Return a dataclass's field types, without resolving them for every instance."""
+    return get_type_hints(model)
 
 
 def fields_of(model: Any) -> list[str]:

@@ -11,7 +11,7 @@ from datetime import timedelta
 from enum import Enum
 from pathlib import Path
 from types import NoneType, UnionType
-from typing import Annotated, Any, Literal, Union, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, Literal, Union, get_args, get_origin
 
 from ....errors import ConfigError
 from .annotations import (
@@ -21,6 +21,7 @@ from .annotations import (
     is_flat,
     is_parser,
     is_pydantic,
+    types_of,
 )
 from .node import HiddenSecret, Node
 from .release import Release
@@ -94,7 +95,7 @@ def to_annotated(node: Node, expected: Any, metadata: Sequence[Any]) -> Any:
 
 
 def to_dataclass(node: Node, model: Any) -> Any:
-    types = get_type_hints(model)
+    types = types_of(model)
     nodes = node.fields(fields_of(model))
     arguments = {}
     for field in dataclasses.fields(model):

@@ -1,0 +1,72 @@
+"""Closes the sessions of dead processes that shared the client's session directory."""
+
+from pathlib import Path
+
+from ...errors import Problem
+from ..base.diagnostics import log
+from ..base.runtime import Event, sleep
+from ..transport.channel import Channel
+from ..transport.request import Request
+from .directory import dead_sockets, unlink
+from .session import Session
+
+SECONDS_BETWEEN_SCANS = 0.5
+
+
+class Scanner:
+    """Runs a client's scans, one at a time. Any failure is left to the next scan."""
+
+    def __init__(self, channel: Channel) -> None:
+        self._channel = channel
+        self._is_scanning = False
+        self._changed = Event(channel.runtime)
+        # The IDs of the sessions that this client isn't allowed to close.
+        self._forbidden: set[str] = set()
+
+    async def run(self, session: Session, directory: Path) -> None:
+        """Scan for a new session, and again whenever another client is in its way."""
+        await self._scan(directory, session.scope)
+        session.first_scan_done.set()
+        while not session.is_dedicated:
+            await session.contention.wait()
+            session.contention.clear()
+            await self._scan(directory, session.scope)
+            await sleep(self._channel.runtime, SECONDS_BETWEEN_SCANS)
+            if session.ledger.has_queued_claim:
+                session.contention.set()
+
+    async def _scan(self, directory: Path, scope: str) -> None:
+        await self._changed.wait_for(lambda: not self._is_scanning)
+        self._is_scanning = True
+        try:
+            dead = await self._channel.runtime.offload(dead_sockets, directory, scope)
+            for session_id, path in dead.items():
+                if session_id not in self._forbidden:
+                    await self._close_session(session_id, path)
+        except Exception as error:
+            log.debug("failed to scan session directory %s: %s", directory, error)
+        finally:
+            self._is_scanning = False
+            self._changed.notify()
+
+    async def _close_session(self, session_id: str, path: Path) -> None:
+        transport = self._channel.transport
+        request = Request("DELETE", f"sessions/{session_id}?lost=true")
+        try:
+            await transport.attempt(request, transport.pacing.first_timeout)
+        except Problem as problem:
+            if problem.status == 403:
+                self._forbidden.add(session_id)
+                log.warning(
+                    "not allowed to close session %s, whose process has died; "
+                    "leaving it to expire: %s",
+                    session_id,
+                    problem,
+                )
+            elif problem.status == 404 and problem.code:  # A proxy's has no code.
+                unlink(path)
+        except Exception as error:
+            log.debug("failed to close session %s: %s", session_id, error)
+        else:
+            log.warning("closed session %s because its process has died", session_id)
+            unlink(path)
