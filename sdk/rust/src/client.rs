@@ -35,7 +35,8 @@ impl Quorate {
     }
 
     /// Returns a builder that takes its initial settings from the environment variables `QUORATE`,
-    /// `QUORATE_ENDPOINTS_IN_ORDER`, `QUORATE_NAMESPACE`, `QUORATE_TOKEN`, and `QUORATE_CA_FILE`.
+    /// `QUORATE_ENDPOINTS_IN_ORDER`, `QUORATE_NAMESPACE`, `QUORATE_TOKEN`, `QUORATE_CA_FILE`, and
+    /// `QUORATE_SESSION_DIR`.
     pub fn builder() -> Builder {
         Builder(Options::new(|name| std::env::var(name).ok()))
     }
@@ -159,6 +160,20 @@ impl Builder {
         self
     }
 
+    /// Sets a private, local directory that this service's processes share. If one of them crashes,
+    /// its replacement or a waiting sibling then frees its locks without waiting for the TTL.
+    ///
+    /// Subprocesses and in-flight writes can outlive a crashed process, so use this for fenced
+    /// work. For details, see `docs/recipes/crashes.md` in the repository.
+    ///
+    /// The default is an empty path, which disables the feature. Outside Linux, the client logs a
+    /// warning and ignores the directory. If the client can't create a socket there, calls that
+    /// need a session fail with [`Error::Invalid`].
+    pub fn session_dir(mut self, dir: impl Into<PathBuf>) -> Self {
+        self.0.session_dir = dir.into();
+        self
+    }
+
     /// Sets the total time allowed for a call, including retries. The default is 30 seconds.
     ///
     /// The timeout doesn't apply to calls that wait for other clients.
@@ -200,6 +215,7 @@ impl Builder {
     /// - An `http://` endpoint is combined with TLS settings.
     /// - The access token is empty.
     /// - The TTL is less than one second.
+    /// - The session directory's absolute path is longer than 70 bytes.
     pub fn build(self) -> Result<Quorate> {
         let options = self.0;
         options.validity.clone()?;

@@ -27,8 +27,9 @@ pub enum Error {
     /// The lock or message may now belong to another client, so you must stop working.
     #[error("claim lost: {0}")]
     LockLost(String),
-    /// A barrier didn't open in time. The message lists the parties that have arrived, and any that
-    /// are known to be missing.
+    /// A barrier didn't open in time, or a candidate's [health check](crate::Election::health)
+    /// didn't recover in time. For a barrier, the message lists the parties that have arrived, and
+    /// any that are known to be missing.
     #[error("timed out: {0}")]
     WaitTimeout(String),
     /// No member handled the call in time, or the response to a [`Write`](crate::Write) was lost.

@@ -1,6 +1,7 @@
 //! Group membership.
 
 use http::Method;
+use serde::Deserialize;
 use serde_json::Value;
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -11,7 +12,7 @@ use crate::holder::Holder;
 use crate::protocol::encoding::value_body;
 use crate::protocol::request::parse;
 use crate::protocol::session::SessionUse;
-use crate::protocol::stream::Updates;
+use crate::protocol::stream::{Event, Updates};
 use crate::protocol::time::Backoff;
 use crate::remote::Remote;
 
@@ -32,6 +33,14 @@ pub struct Group(Remote);
 pub struct Membership {
     stop: DropGuard,
     task: JoinHandle<()>,
+}
+
+/// A member as a group's event stream describes it.
+#[derive(Deserialize)]
+struct Member {
+    create_revision: u64,
+    #[serde(flatten)]
+    holder: Holder,
 }
 
 impl Membership {
@@ -77,13 +86,15 @@ impl Group {
     /// Returns a stream that yields the group's full member list, once at the start and again after
     /// every change.
     pub fn observe(&self) -> Updates<Vec<Holder>> {
-        let request = self.0.request(Method::GET, "/events");
-        self.0.client.context.watch_stream(request, |events| {
-            events
-                .iter()
-                .filter(|event| event.name == "members")
-                .map(|event| parse(&event.data["members"]))
-                .collect()
+        let request = self
+            .0
+            .request(Method::GET, "/events")
+            .header("quorate-members", "changes");
+        // The list outlives each connection, since a resumed stream doesn't repeat it.
+        let mut members = Vec::new();
+        self.0.client.context.watch_stream(request, move |events| {
+            let lists = events.iter().map(|event| apply(event, &mut members));
+            lists.filter_map(Result::transpose).collect()
         })
     }
 
@@ -118,4 +129,23 @@ impl Group {
         stop.run_until_cancelled(rejoin).await;
         session.discard().await;
     }
+}
+
+/// Applies `event` to `members` and returns the new list, or `None` for an unrelated event.
+fn apply(event: &Event, members: &mut Vec<Member>) -> Result<Option<Vec<Holder>>> {
+    match event.name.as_str() {
+        "members" => *members = parse(&event.data["members"])?,
+        "joined" => members.push(parse(&event.data)?),
+        "left" => {
+            let left: Member = parse(&event.data)?;
+            members.retain(|member| {
+                member.create_revision != left.create_revision
+                    || member.holder.session != left.holder.session
+            });
+        }
+        _ => return Ok(None),
+    }
+    Ok(Some(
+        members.iter().map(|member| member.holder.clone()).collect(),
+    ))
 }

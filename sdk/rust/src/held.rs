@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use dial::{sleep_until_uptime, timeout_at_uptime, uptime};
 use futures::future::{join_all, select_all};
+use parking_lot::Mutex;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -38,8 +39,8 @@ pub struct Grant {
     pub(crate) claim: Arc<Claim>,
     token: u64,
     key: String,
-    /// The uptime at which `hold_at_most` expires.
-    end: Duration,
+    /// The uptime at which `hold_at_most` expires. A failed health check brings it forward.
+    end: Arc<Mutex<Duration>>,
     /// Signals the holder to stop during shutdown. This doesn't mean that the claim has been lost.
     stop: CancellationToken,
 }
@@ -60,7 +61,7 @@ impl Held {
             claim: guard.0.clone(),
             token,
             key,
-            end: uptime().saturating_add(at_most),
+            end: Arc::new(Mutex::new(uptime().saturating_add(at_most))),
             stop,
         };
         // Plain locks don't need a timer, and skipping it keeps short holds cheap.
@@ -110,6 +111,11 @@ impl Grant {
     /// Returns the claim's key as etcd clients see it.
     pub fn key(&self) -> &str {
         &self.key
+    }
+
+    /// Returns the ID of the session that owns the claim.
+    pub fn session_id(&self) -> &str {
+        &self.claim.session.id
     }
 
     /// Checks that the claim is still held.
@@ -166,8 +172,20 @@ impl Grant {
         ))
     }
 
+    /// Treats the holder as if it had just reached `hold_at_most`.
+    pub(crate) fn end_now(&self, cause: Error) {
+        let mut end = self.end.lock();
+        *end = uptime().min(*end);
+        // We still have the lock, so `check_claim` can't get in first with its own cause.
+        self.claim.state.ending.end(cause);
+    }
+
+    fn end(&self) -> Duration {
+        *self.end.lock()
+    }
+
     fn check_claim(&self) -> Result<()> {
-        if uptime() >= self.end {
+        if uptime() >= self.end() {
             self.claim.state.ending.end(Error::lost(HELD_TOO_LONG));
         }
         self.claim.check()
@@ -180,7 +198,7 @@ impl Grant {
     /// release its claim.
     async fn supervise(self) {
         let Claim { session, state, .. } = &*self.claim;
-        if timeout_at_uptime(self.end, self.lost()).await.is_none() {
+        if timeout_at_uptime(self.end(), self.lost()).await.is_none() {
             state.ending.end(Error::lost(HELD_TOO_LONG));
         }
         sleep(session.time_to_stop()).await;
@@ -192,7 +210,7 @@ impl Grant {
     /// Returns the uptime at which the client will forcibly release the claim. This only happens if
     /// the holder keeps running after `hold_at_most` expires.
     fn forced_release(&self) -> Duration {
-        self.end.saturating_add(self.claim.session.time_to_stop())
+        self.end().saturating_add(self.claim.session.time_to_stop())
     }
 
     fn name(&self) -> &str {

@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::client::Quorate;
 use crate::error::{Error, Result};
 use crate::held::Grant;
-use crate::protocol::encoding::{Encoded, decode, millis};
+use crate::protocol::encoding::{decode, millis};
 use crate::protocol::request::{Request, Resource, Response, parse, unexpected};
 use crate::protocol::stream::{Event, Updates};
 
@@ -59,10 +59,10 @@ impl Kv {
     ///
     /// Fails with the usual [request errors](crate::Error#request-errors).
     pub async fn get(&self, key: &str) -> Result<Option<Entry>> {
-        let request = Resource::new("kv-entries", key).request(Method::GET, "?encoding=base64");
+        let request = Resource::new("kv-entries", key).request(Method::GET, "");
         match self.client.context.call(request).await {
             Err(error) if error.code() == Some("key-not-found") => Ok(None),
-            response => entry(&response?.json()?).map(Some),
+            response => entry(response?.json()?).map(Some),
         }
     }
 
@@ -93,17 +93,17 @@ impl Kv {
     ///
     /// Fails with the usual [request errors](crate::Error#request-errors).
     pub async fn list(&self, prefix: &str) -> Result<Vec<Entry>> {
-        let first = Request::new(Method::GET, "kv?encoding=base64").query("prefix", prefix);
+        let first = Request::new(Method::GET, "kv?limit=1000").query("prefix", prefix);
         let mut next = Some(first.clone());
         let mut entries = Vec::new();
         while let Some(request) = next {
-            let page: Value = self.client.context.call(request).await?.json()?;
-            for item in items(&page) {
+            let page: Page = self.client.context.call(request).await?.json()?;
+            for item in page.items {
                 entries.push(entry(item)?);
             }
-            next = page["next_page_token"]
-                .as_str()
-                .map(|token| first.clone().query("page_token", token));
+            next = page
+                .next_page_token
+                .map(|token| first.clone().query("page_token", &token));
         }
         Ok(entries)
     }
@@ -114,7 +114,7 @@ impl Kv {
     /// If the history is compacted during an outage, the stream yields all the keys again, along
     /// with the deletions it missed. A mirror built from the stream therefore stays correct.
     pub fn watch(&self, prefix: &str) -> Updates<Change> {
-        let request = Request::new(Method::GET, "watch?encoding=base64").query("prefix", prefix);
+        let request = Request::new(Method::GET, "watch").query("prefix", prefix);
         let mut known = BTreeSet::new();
         self.client
             .context
@@ -192,22 +192,31 @@ fn items(document: &Value) -> impl Iterator<Item = &Value> {
     list.into_iter().flatten()
 }
 
-fn entry(document: &Value) -> Result<Entry> {
-    #[derive(Deserialize)]
-    struct Fields {
-        key: String,
-        key_encoding: Option<String>,
-        #[serde(default)]
-        mod_revision: u64,
-        #[serde(flatten)]
-        value: Encoded,
-    }
-    let fields: Fields = parse(document)?;
-    let key = decode(fields.key, fields.key_encoding.as_deref()).map_err(unexpected)?;
+#[derive(Deserialize)]
+struct Page {
+    items: Vec<Item>,
+    next_page_token: Option<String>,
+}
+
+/// An entry as the REST API encodes it. We avoid `#[serde(flatten)]`, which would buffer every
+/// field of every item in a listing.
+#[derive(Deserialize)]
+struct Item {
+    key: String,
+    key_encoding: Option<String>,
+    value: Option<String>,
+    encoding: Option<String>,
+    #[serde(default)]
+    mod_revision: u64,
+}
+
+fn entry(item: Item) -> Result<Entry> {
+    let key = decode(item.key, item.key_encoding.as_deref()).map_err(unexpected)?;
+    let value = decode(item.value.unwrap_or_default(), item.encoding.as_deref());
     Ok(Entry {
-        key: String::from_utf8_lossy(&key).into_owned(),
-        value: fields.value.0,
-        revision: fields.mod_revision,
+        key: String::from_utf8_lossy_owned(key),
+        value: value.map_err(unexpected)?,
+        revision: item.mod_revision,
     })
 }
 
@@ -222,7 +231,7 @@ fn changes(events: &[Event], known: &mut BTreeSet<String>) -> Result<Vec<Change>
     };
     let mut changes = Vec::new();
     for item in events.iter().flat_map(|event| items(&event.data)) {
-        let entry = entry(item)?;
+        let entry = entry(parse(item)?)?;
         if item["type"] == "delete" {
             known.remove(&entry.key);
             changes.push(Change::Delete(entry.key));

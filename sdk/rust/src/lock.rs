@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use crate::client::Quorate;
 use crate::error::{Error, Result};
 use crate::held::{Held, HeldLocks};
+use crate::leader_health::LeaderHealth;
 use crate::protocol::claim::{Granted, Target, acquire};
 use crate::protocol::request::Resource;
 use crate::protocol::time::Limit;
@@ -85,6 +86,7 @@ pub struct Acquire<T = Held> {
     /// Signals the holder to stop during shutdown.
     stop: CancellationToken,
     semaphore: Option<Semaphore>,
+    health: Option<LeaderHealth>,
 }
 
 impl Acquire {
@@ -106,6 +108,7 @@ impl<T> Acquire<T> {
             hold_at_most: Duration::MAX,
             stop: client.context.drain_ended.clone(),
             semaphore: None,
+            health: None,
         }
     }
 
@@ -142,10 +145,18 @@ impl<T> Acquire<T> {
         self
     }
 
+    pub(crate) fn checked_by(self, health: Option<LeaderHealth>) -> Self {
+        Self { health, ..self }
+    }
+
     async fn run(self, limit: Limit) -> Result<T> {
         if self.targets.is_empty() {
             return Err(Error::invalid("at least one lock name is required"));
         }
+        let turn = match &self.health {
+            Some(health) => Some(health.turn(limit).await?),
+            None => None,
+        };
         let mut taken = Vec::new();
         while let Some(target) = self.targets.get(taken.len()) {
             match self.take(target, limit).await {
@@ -162,7 +173,11 @@ impl<T> Acquire<T> {
             }
         }
         let hold = |granted| Held::new(granted, self.hold_at_most, self.stop.clone());
-        Ok((self.output)(taken.into_iter().map(hold).collect()))
+        let held: Vec<_> = taken.into_iter().map(hold).collect();
+        if let Some(turn) = turn {
+            turn.spawn(self.client.context, held[0].grant(), self.stop);
+        }
+        Ok((self.output)(held))
     }
 
     async fn take(&self, target: &Target, limit: Limit) -> Result<Granted> {

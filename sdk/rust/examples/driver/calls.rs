@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use crate::command::{Command, data};
 use crate::guard::Guard;
 use crate::models::{Model, Table};
-use crate::workers::{control, handle, lead};
+use crate::workers::{check_health, control, handle, lead};
 
 /// The locks and leadership terms that have been granted, keyed by command ID.
 pub(crate) type Grants = Arc<Mutex<HashMap<String, Grant>>>;
@@ -82,7 +82,11 @@ impl Call {
                     let (c, gate) = (c.clone(), gate.clone());
                     move |term| lead(c.clone(), gate.clone(), term)
                 };
-                let worker = q.election(name).run(c.text("value"), function)?;
+                let mut election = q.election(name);
+                if let Some(file) = c.get::<String>("health") {
+                    election = election.health(move || check_health(file.clone()));
+                }
+                let worker = election.run(c.text("value"), function)?;
                 control(worker, gate, &mut self.follow_ups).await;
             }
             "observe" => watch_stream(c, "leader", q.election(name).observe(), leader).await?,

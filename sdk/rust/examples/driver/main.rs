@@ -105,6 +105,7 @@ fn builder(command: &Command, test_member: Option<&Member>) -> Builder {
             "ttl" => builder.ttl(command.duration(field)),
             "timeout" => builder.timeout(command.duration(field)),
             "ca" => builder.ca_file(text),
+            "session_dir" => builder.session_dir(text),
             "user" => builder.user(text, command.text("password")),
             "token_file" => {
                 let file = text.to_owned();

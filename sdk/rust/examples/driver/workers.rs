@@ -1,8 +1,11 @@
 //! Implements the functions that workers run and the commands that stop them.
 
+use std::time::Duration;
+
 use quorate_client::{BoxError, Grant, Message, Worker};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use crate::command::{Command, data};
@@ -47,6 +50,16 @@ pub(crate) async fn lead(c: Command, gate: CancellationToken, term: Grant) -> Re
         ignore_signal(&c, &gate).await;
     }
     c.say("deposed");
+    Ok(())
+}
+
+pub(crate) async fn check_health(file: String) -> Result<(), BoxError> {
+    while let Ok(text) = std::fs::read_to_string(&file) {
+        if !text.contains("hang") {
+            return Err("sick".into());
+        }
+        sleep(Duration::from_millis(50)).await;
+    }
     Ok(())
 }
 

@@ -18,10 +18,11 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 use super::cache::Cache;
-use super::health::{Checks, Health};
+use super::health::Checks;
 use super::release::Release;
 use super::status::{Outcome, Reporter};
 use crate::error::{Error, Result};
+use crate::health::Health;
 use crate::protocol::context::Context;
 use crate::protocol::time::{CALL_TIME_MIN, Limit};
 

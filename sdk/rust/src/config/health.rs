@@ -1,34 +1,18 @@
 //! Runs the application's health check for one release, and reports whenever the result changes.
 
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use dial::BoxError;
-use futures::FutureExt;
-use futures::future::BoxFuture;
-use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::status::{Outcome, Reporter};
 use crate::error::Error;
+use crate::health::{Checker, Health, TOLERANCE};
 use crate::protocol::context::Context;
 use crate::protocol::time::Limit;
-
-const INTERVAL: Duration = Duration::from_secs(1);
-/// How long checks may keep failing once one has passed. A single lost request shouldn't trigger a
-/// rollback.
-const TOLERANCE: Duration = Duration::from_secs(10);
-/// How much tolerance each passing check restores. If one check restored the full tolerance, a
-/// release could pass while failing most of its checks.
-const RECOVERY: Duration = Duration::from_millis(100);
-/// The failure reason to report while a check is still running.
-const NO_RETURN: &str = "timed out";
-
-pub(super) type Health = Arc<dyn Fn() -> BoxFuture<'static, Result<(), BoxError>> + Send + Sync>;
 
 pub(super) struct Checks {
     pub(super) context: Arc<Context>,
@@ -47,61 +31,32 @@ pub(super) struct Checks {
 impl Checks {
     /// Runs the check until it passes, and then keeps running it while the release is part of a
     /// rollout. The first pass is due by `limit`.
-    pub(super) async fn run(self, mut limit: Limit, mut in_rollout: watch::Receiver<bool>) {
-        let full = TOLERANCE.min(self.apply_timeout);
-        let mut tolerance = full;
+    pub(super) async fn run(self, limit: Limit, mut in_rollout: watch::Receiver<bool>) {
+        let mut checker = Checker::new(self.health.clone(), TOLERANCE.min(self.apply_timeout));
+        let first_pass = timeout(limit.remaining(), self.until_first_pass(&mut checker)).await;
+        let mut result = first_pass.map_err(|_| checker.reason());
         loop {
-            let error = Mutex::new(NO_RETURN.to_owned());
-            let mut pass = Box::pin(self.until_pass(&error));
-            match timeout(limit.remaining(), &mut pass).await {
-                Ok(failing) if self.is_healthy.load(Ordering::Relaxed) => {
-                    tolerance = full.min(tolerance.saturating_sub(failing) + RECOVERY);
-                }
-                Ok(_) => {}
-                Err(_) => {
-                    let reason = error.lock().clone();
-                    let outcome = Outcome::Unhealthy(&reason);
-                    self.report(outcome);
-                    self.context
-                        .report(&self.name, &Error::Config(outcome.error(false)));
-                    pass.await;
-                    tolerance = full;
-                }
+            if let Err(reason) = result {
+                let outcome = Outcome::Unhealthy(&reason);
+                self.report(outcome);
+                self.context
+                    .report(&self.name, &Error::Config(outcome.error(false)));
+                checker.until_pass().await;
             }
             self.report(Outcome::Applied);
-            sleep(INTERVAL).await;
+            checker.until_due().await;
             if in_rollout.wait_for(|is_in| *is_in).await.is_err() {
                 return;
             }
-            limit = Limit::after(tolerance);
+            result = checker.pass_within_tolerance().await;
         }
     }
 
-    /// Runs the check until it passes, and returns how long it took to get to the start of the
-    /// successful call.
-    async fn until_pass(&self, error: &Mutex<String>) -> Duration {
-        let began = Instant::now();
-        let mut failing = Duration::ZERO;
-        while let Err(reason) = self.check().await {
-            // Keep the previous error, since the next call may have only just started when the
-            // deadline hits.
-            let while_running = format!("{NO_RETURN}; previous error: {reason}");
-            *error.lock() = reason;
+    async fn until_first_pass(&self, checker: &mut Checker) {
+        while !checker.passes().await {
             if !self.reported.is_cancelled() {
                 self.report(Outcome::Applying);
             }
-            sleep(INTERVAL).await;
-            *error.lock() = while_running;
-            failing = began.elapsed();
-        }
-        failing
-    }
-
-    async fn check(&self) -> Result<(), String> {
-        let call = AssertUnwindSafe(async { (self.health)().await });
-        match call.catch_unwind().await {
-            Ok(result) => result.map_err(|error| error.to_string()),
-            Err(_) => Err("the callback panicked".to_owned()),
         }
     }
 
@@ -119,7 +74,13 @@ impl Checks {
 mod tests {
     use std::future::ready;
 
+    use dial::BoxError;
+    use futures::FutureExt;
+    use parking_lot::Mutex;
+    use tokio::time::sleep;
+
     use super::*;
+    use crate::health::INTERVAL;
     use crate::protocol::options::Options;
 
     /// Returns whether a release fails within two minutes if its check results follow the repeating

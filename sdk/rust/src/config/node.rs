@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::release::Release;
 
@@ -153,12 +153,16 @@ impl<'a> Node<'a> {
         Ok(members)
     }
 
-    /// Returns the struct fields that have any items, using one pass over the entries.
-    pub(super) fn fields(&self, fields: &[&'a str]) -> BTreeMap<&'a str, Self> {
+    /// Returns the struct fields that have any items, using one pass over the entries. Fails if the
+    /// node is a value such as a number or a list, which can't populate a struct.
+    pub(super) fn fields(&self, fields: &[&'a str]) -> Result<BTreeMap<&'a str, Self>, Mismatch> {
         let wanted = Wanted::new(fields);
         let mut found = BTreeMap::<&str, Vec<Entry<'a>>>::new();
         let mut hidden = BTreeMap::new();
         for entry in &self.0 {
+            if entry.path.is_empty() {
+                self.object(entry)?;
+            }
             entry.visit_names("", wanted.longest, &mut |name, rest| {
                 if let Some(field) = wanted.fields.get(name) {
                     found.entry(field).or_default().push(rest);
@@ -175,10 +179,10 @@ impl<'a> Node<'a> {
                 found.entry(field).or_insert_with(|| vec![*secret]);
             }
         }
-        found
+        Ok(found
             .into_iter()
             .map(|(field, entries)| (field, Self::field(entries)))
-            .collect()
+            .collect())
     }
 
     fn field(mut found: Vec<Entry<'a>>) -> Self {
@@ -219,12 +223,16 @@ impl<'a> Node<'a> {
                 members.push(entry.readings());
                 continue;
             }
-            let object = entry.revealed()?.as_object();
-            for (key, value) in object.ok_or_else(|| self.not_an_object())? {
+            for (key, value) in self.object(entry)? {
                 members.push(vec![(key.as_str(), entry.part(value))]);
             }
         }
         Ok(members)
+    }
+
+    fn object(&self, entry: &Entry<'a>) -> Result<&'a Map<String, Value>, Mismatch> {
+        let object = entry.revealed()?.as_object();
+        object.ok_or_else(|| self.not_an_object())
     }
 
     fn not_an_object(&self) -> Mismatch {

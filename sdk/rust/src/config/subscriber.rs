@@ -247,7 +247,7 @@ impl Subscriber {
         loop {
             let event = match reader.next(&self.context.transport).await {
                 Ok(event) => event,
-                Err((Action::Report, error)) => return Err(error),
+                Err(end) if end.action == Action::Report => return Err(end.error),
                 Err(_) => return Ok(()),
             };
             let mut release = match event.name.as_str() {

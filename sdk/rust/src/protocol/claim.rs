@@ -22,6 +22,7 @@ use super::ledger::ClaimState;
 use super::request::Resource;
 use super::session::{Session, SessionUse};
 use super::time::{Limit, RELEASE_WAIT};
+use super::waiters::Waiter;
 use crate::error::{Error, Result};
 
 const RELEASED: &str = "already released";
@@ -65,7 +66,7 @@ pub(crate) struct Granted {
 }
 
 /// The sole owner of a claim. Dropping the guard terminates the claim.
-pub(crate) struct ClaimGuard(pub(crate) Arc<Claim>);
+pub(crate) struct ClaimGuard(pub(crate) Arc<Claim>, TaskTrackerToken);
 
 impl ClaimGuard {
     /// Terminates the claim and waits briefly for it to be released.
@@ -87,8 +88,10 @@ impl Drop for ClaimGuard {
             .ending
             .end(Error::lost("the task holding it was canceled"));
         let time_to_stop = self.0.session.time_to_stop();
+        let guard_token = self.1.clone();
         tokio::spawn(async move {
             sleep(time_to_stop).await;
+            drop(guard_token);
             state.unused.cancel();
         });
     }
@@ -104,9 +107,11 @@ pub(crate) async fn acquire(context: &Context, target: &Target, limit: Limit) ->
     } else {
         context.gates.enter(&target.resource, limit).await
     };
+    let mut previous = None;
     loop {
         let guard = Claim::begin(context, &target.resource);
-        match guard.0.wait(&target.body, limit).await {
+        let mut waiter = guard.0.session.waiters.enter(previous.take());
+        match guard.0.wait(&target.body, limit, &mut waiter).await {
             Ok(response) => {
                 return Ok(Granted {
                     guard,
@@ -114,7 +119,13 @@ pub(crate) async fn acquire(context: &Context, target: &Target, limit: Limit) ->
                     key: response.etcd_key,
                 });
             }
-            Err(Error::LockLost(_)) => guard.release().await,
+            Err(Error::LockLost(_)) => {
+                if guard.0.state.create_revision().is_some() {
+                    waiter.displace();
+                }
+                previous = Some(waiter);
+                guard.release().await;
+            }
             Err(error) => {
                 guard.release().await;
                 return Err(error);
@@ -152,7 +163,8 @@ impl Claim {
         let in_use = session.holders.token();
         let release = claim.clone().release_at_end(session, in_use);
         context.tasks.spawn(release.with_current_context());
-        ClaimGuard(claim)
+        let guard_token = claim.session.guards.token();
+        ClaimGuard(claim, guard_token)
     }
 
     /// If the claim has been terminated, returns an error explaining why. We read the clock here
@@ -165,14 +177,20 @@ impl Claim {
     }
 
     /// Waits for the claim to be granted and returns the latest response.
-    async fn wait(&self, body: &Value, limit: Limit) -> Result<ClaimResponse> {
+    async fn wait(&self, body: &Value, limit: Limit, waiter: &mut Waiter) -> Result<ClaimResponse> {
         let mut has_warned = false;
         loop {
             let response = self.put(body, limit.is_over()).await?;
+            // If the claim was withdrawn while the stream was down, this request recreated it.
+            let earlier = self.state.create_revision();
+            if earlier.is_some_and(|created| created != response.create_revision) {
+                waiter.displace();
+            }
             self.state
                 .note_response(response.create_revision, response.token);
             if !self.state.accept_grant() {
                 self.session.queued.notify_one();
+                self.session.blocked.notify_one();
                 if !self.wait_for_event(limit, &mut has_warned).await? {
                     continue;
                 }
@@ -207,8 +225,9 @@ impl Claim {
             if !*has_warned && self.session.ledger.lock().held().any(|it| it == resource) {
                 *has_warned = true;
                 tracing::warn!(
-                    "still waiting for {resource}, which this process already holds; locks are \
-                     not reentrant"
+                    "still waiting for lock {:?} after {}; it is held in this process",
+                    resource.name,
+                    humantime::format_duration(interval)
                 );
             }
             if !self.session.is_streaming.load(Ordering::Relaxed) {
@@ -226,6 +245,10 @@ impl Claim {
         match self.session.send(request).await {
             Ok(response) => response.json(),
             Err(error) if error.code() == Some("claim-lost") => Err(Error::lost(error)),
+            Err(error @ Error::LockHeld(_)) => {
+                self.session.blocked.notify_one();
+                Err(error)
+            }
             Err(error) => Err(error),
         }
     }

@@ -9,7 +9,7 @@ use dial::uptime;
 use http::Method;
 use parking_lot::Mutex;
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -181,6 +181,11 @@ impl Delivery {
     pub(crate) fn ack(&self) -> Request {
         self.resource
             .request(Method::DELETE, &format!("/claims/{}", self.claim))
+    }
+
+    /// Builds a request that requeues the message without counting this delivery as an attempt.
+    pub(crate) fn return_unhandled(&self) -> Request {
+        self.nack(&json!({ "unhandled": true }))
     }
 
     pub(crate) fn nack(&self, body: &Value) -> Request {

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use http::Method;
 use serde::Deserialize;
-use serde_json::json;
 use tokio::time::sleep;
 
 use super::ledger::Delivery;
@@ -75,6 +74,7 @@ impl Session {
                 _ = listings.changed() => listings.borrow_and_update().clone(),
                 () = self.take_aborted.notified() => {
                     sleep(ABORT_DELAY).await;
+                    self.wait_for_aborted_takes().await;
                     // An incomplete listing forces `release_strays` to fetch a fresh one.
                     Listing::default()
                 }
@@ -120,8 +120,7 @@ impl Session {
                 }
             }
             if is_unknown(delivery) {
-                self.release_stray(delivery.nack(&json!({ "unhandled": true })))
-                    .await;
+                self.release_stray(delivery.return_unhandled()).await;
             }
         }
     }
@@ -144,6 +143,7 @@ impl Session {
 mod tests {
     use std::sync::Arc;
 
+    use serde_json::json;
     use tokio_util::sync::CancellationToken;
 
     use super::*;

@@ -3,6 +3,7 @@
 
 pub(crate) mod claim;
 pub(crate) mod context;
+mod dead_sessions;
 pub(crate) mod decision;
 pub(crate) mod diagnostics;
 pub(crate) mod encoding;
@@ -15,6 +16,7 @@ pub(crate) mod hedged_read;
 mod keepalive;
 mod lease;
 pub(crate) mod ledger;
+mod lines;
 mod listing;
 mod name;
 pub(crate) mod options;
@@ -22,10 +24,14 @@ mod reconnects;
 mod renewal;
 pub(crate) mod request;
 pub(crate) mod session;
+mod session_dir;
 mod session_stream;
+#[cfg_attr(not(target_os = "linux"), path = "no_socket.rs")]
+mod socket;
 pub(crate) mod stream;
 pub(crate) mod time;
 pub(crate) mod transport;
+mod waiters;
 
 #[cfg(test)]
 mod tests;

@@ -1,5 +1,6 @@
 //! Defines the client's settings and their defaults.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use dial::{Credentials, Tls, Token, host_name};
@@ -22,6 +23,8 @@ pub(crate) struct Options {
     pub(crate) ttl: Duration,
     pub(crate) timeout: Duration,
     pub(crate) connect_timeout: Duration,
+    /// The session directory, which is empty if there isn't one.
+    pub(crate) session_dir: PathBuf,
     pub(crate) diagnostics: Diagnostics,
 }
 
@@ -49,6 +52,7 @@ impl Options {
             ttl: Duration::from_secs(30),
             timeout: Duration::from_secs(30),
             connect_timeout: Duration::MAX,
+            session_dir: variable("QUORATE_SESSION_DIR").unwrap_or_default().into(),
             diagnostics: Diagnostics::default(),
         }
     }

@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::sync::Notify;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use super::decision::Kind;
 use super::encoding::{escape, random_id};
@@ -143,6 +144,8 @@ pub(crate) struct Request {
     pub(crate) is_urgent: bool,
     pub(crate) kind: Kind,
     pub(crate) pacing: Pacing,
+    /// Once this is canceled, the current attempt may finish, but it won't be retried.
+    pub(crate) retry_until: Option<CancellationToken>,
     /// Whether the member should verify the password locally, so that the read doesn't need a
     /// quorum.
     pub(crate) logs_in_locally: bool,
@@ -165,6 +168,7 @@ impl Request {
             is_urgent: false,
             kind: Kind::Repeatable,
             pacing: Pacing::Call,
+            retry_until: None,
             logs_in_locally: false,
             effects: Arc::default(),
         };

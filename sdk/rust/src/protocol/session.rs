@@ -25,8 +25,10 @@ use super::lease::{Lease, Lifetime};
 use super::ledger::Ledger;
 use super::listing::Listing;
 use super::request::{Pacing, Request, Response};
+use super::socket::Socket;
 use super::time::{Backoff, Ending, Limit, RELEASE_WAIT};
 use super::transport::Transport;
+use super::waiters::Waiters;
 use crate::error::{Error, Problem, Result};
 
 /// How long an unused session stays open.
@@ -45,6 +47,8 @@ pub(crate) struct Session {
     pub(crate) lease: Mutex<Lease>,
     /// Holds a token for each claim or delivery that the application is using.
     pub(crate) holders: TaskTracker,
+    /// Holds a token for each claim's guard, which can outlive a lost or forcibly released claim.
+    pub(super) guards: TaskTracker,
     /// Whether the session has a single user, and closes as soon as that user is done.
     pub(super) is_dedicated: bool,
     pub(super) transport: Arc<Transport>,
@@ -55,16 +59,21 @@ pub(crate) struct Session {
     pub(super) failure: Mutex<Option<String>>,
     /// Notified when a claim starts waiting.
     pub(super) queued: Notify,
+    /// Notified when a member queues a claim or says that a lock is held.
+    pub(super) blocked: Notify,
+    pub(super) waiters: Waiters,
     pub(super) take_aborted: Notify,
     pub(super) is_streaming: AtomicBool,
     /// Notified when a call that needs the session is running out of time. We then stop backing off
     /// and try to open the session.
-    skip_backoff: Arc<Notify>,
+    pub(super) skip_backoff: Arc<Notify>,
     pub(super) opened: CancellationToken,
     /// Canceled once the session is open and its predecessors have been deleted, at which point its
     /// users can send requests.
-    ready: CancellationToken,
+    pub(super) ready: CancellationToken,
     pub(super) closed: CancellationToken,
+    /// The session's socket in the session directory.
+    socket: Mutex<Option<Socket>>,
 }
 
 impl Session {
@@ -75,18 +84,22 @@ impl Session {
             ledger: Mutex::default(),
             lease: Mutex::default(),
             holders: TaskTracker::new(),
+            guards: TaskTracker::new(),
             is_dedicated: false,
             transport,
             listing: watch::Sender::default(),
             failure: Mutex::default(),
             renewed: Notify::new(),
             queued: Notify::new(),
+            blocked: Notify::new(),
+            waiters: Waiters::default(),
             take_aborted: Notify::new(),
             is_streaming: AtomicBool::new(false),
             skip_backoff: Arc::default(),
             opened: CancellationToken::new(),
             ready: CancellationToken::new(),
             closed: CancellationToken::new(),
+            socket: Mutex::default(),
         }
     }
 
@@ -201,11 +214,7 @@ impl Session {
     }
 
     pub(super) fn request(&self, method: Method, suffix: &str) -> Request {
-        Request {
-            is_urgent: true,
-            pacing: Pacing::Never,
-            ..Request::new(method, format!("sessions/{}{suffix}", self.id))
-        }
+        session_request(&self.id, method, suffix)
     }
 
     /// Opens the session, keeps it alive until it terminates or the client finishes draining, and
@@ -236,6 +245,22 @@ impl Session {
             let deletion = self.deletion();
             self.transport.overdue_deletions.lock().push(deletion);
         }
+        self.remove_socket().await;
+    }
+
+    /// Removes the session's socket once the last guard is gone. If that never happens, or the
+    /// runtime shuts down first, the socket stays open until the process exits.
+    async fn remove_socket(&self) {
+        let Some(socket) = self.socket.lock().take() else {
+            return;
+        };
+        self.guards.close();
+        if !self.guards.is_empty() {
+            // Shutdown mustn't wait for a holder whose claim is already gone.
+            self.closed.cancel();
+            self.guards.wait().await;
+        }
+        socket.remove();
     }
 
     async fn open_and_maintain(&self) -> Result<()> {
@@ -244,7 +269,11 @@ impl Session {
             () = self.skip_backoff.notified() => {}
         }
         let first_attempt = uptime();
-        let lifetime = self.put(Pacing::Opening(self.skip_backoff.clone())).await?;
+        let response = self.put(Pacing::Opening(self.skip_backoff.clone())).await?;
+        let lifetime: Lifetime = response.json()?;
+        let scope = response
+            .field::<Option<String>>("scope")?
+            .unwrap_or_default();
         let mut lease = Lease::new(lifetime, first_attempt);
         // Any of the attempts may have opened the session, so we measure the lease from the first
         // attempt. If opening was slow, there isn't much time left, so renew the lease before
@@ -255,36 +284,50 @@ impl Session {
         *self.lease.lock() = lease;
         self.transport.endpoints.reconnects.note_open_session();
         self.opened.cancel();
+        if let Some(dir) = &self.transport.session_dir {
+            *self.socket.lock() = Some(dir.listen(&self.id, &scope)?);
+        }
         tokio::select! {
             biased;
             result = self.keep_alive() => result,
-            never = Box::pin(self.delete_predecessors()) => match never {},
+            never = Box::pin(self.delete_predecessors(&scope)) => match never {},
             never = Box::pin(self.watch_events()) => match never {},
             never = Box::pin(self.release_strays_when_due()) => match never {},
         }
     }
 
-    /// Retries any session deletions that didn't get through during an outage, and then unblocks
-    /// this session's users.
+    /// Retries any session deletions that didn't get through during an outage, and then closes the
+    /// sessions of dead processes. This session's users wait for both.
     ///
     /// Sessions don't expire while there's no quorum, and a new leader resets each of them to its
     /// full TTL. If we didn't delete the old sessions, the client would end up waiting for its own
     /// locks.
-    async fn delete_predecessors(&self) -> Infallible {
+    async fn delete_predecessors(&self, scope: &str) -> Infallible {
         let deletions = take(&mut *self.transport.overdue_deletions.lock());
         for deletion in deletions {
             // If the deletion is rejected, the old session will simply expire.
             let _ = self.transport.send(deletion).await;
         }
-        self.ready.cancel();
-        pending().await
+        match &self.transport.session_dir {
+            Some(dir) => self.close_dead_sessions(dir, scope).await,
+            None => {
+                self.ready.cancel();
+                pending().await
+            }
+        }
     }
 
-    async fn put(&self, pacing: Pacing) -> Result<Lifetime> {
+    async fn put(&self, pacing: Pacing) -> Result<Response> {
         let options = &self.transport.options;
         let body = json!({ "name": options.name, "ttl": millis(options.ttl) });
         let request = self.request(Method::PUT, "").json(&body);
-        self.transport.send(request.paced(pacing)).await?.json()
+        self.transport.send(request.paced(pacing)).await
+    }
+
+    /// Waits until the listing includes every aborted take. Writes commit in order, so it's enough
+    /// to send another one.
+    pub(super) async fn wait_for_aborted_takes(&self) {
+        let _ = self.put(Pacing::Never).await;
     }
 
     async fn end_when_unused(&self) {
@@ -309,9 +352,7 @@ impl Session {
         // would count that as a failed attempt, so first try to return the message as unhandled.
         if has_taken_messages {
             if matches!(self.ending.check(), Err(Error::Closed)) {
-                // Writes commit in order, so once this write completes, the listing will include
-                // every aborted take.
-                let _ = self.put(Pacing::Never).await;
+                self.wait_for_aborted_takes().await;
             }
             if let Ok(listing) = self.read_listing().await {
                 self.return_stray_deliveries(listing).await;
@@ -327,6 +368,14 @@ impl Session {
         } else {
             request
         }
+    }
+}
+
+pub(super) fn session_request(id: &str, method: Method, suffix: &str) -> Request {
+    Request {
+        is_urgent: true,
+        pacing: Pacing::Never,
+        ..Request::new(method, format!("sessions/{id}{suffix}"))
     }
 }
 

@@ -2,6 +2,10 @@
 //!
 //! The stream needs its own connection, so we never open it for a session that only uses short,
 //! uncontended locks.
+//!
+//! We ask the member to withdraw our queued claims if the stream closes, so that a crashed process
+//! leaves the queue. The member can't tell a crash from a client that hangs up, so a stream that we
+//! abandon is *parked*, which keeps it open until nothing is waiting.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -11,21 +15,26 @@ use std::time::Duration;
 use dial::uptime;
 use http::Method;
 use serde::Deserialize;
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::decision::{Action, Phase};
 use super::ledger::ClaimState;
+use super::lines::Lines;
 use super::request::parse;
 use super::session::{ENDED, Session};
 use super::stream::{Event, EventReader};
 use super::time::Backoff;
-use crate::error::{Error, Result};
+use crate::error::Result;
 
 /// How long a claim must be held before we open the stream.
 const LONG_HOLD: Duration = Duration::from_secs(1);
 /// How often we check for long holds. Polling saves us from having a timer for each lock.
 const LONG_HOLD_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const RECONNECT_BACKOFF_MAX: Duration = Duration::from_millis(500);
+const ON_CLOSE: &str = "quorate-on-close";
+/// With this many streams parked, we open the next one without [`ON_CLOSE`].
+const PARKED_MAX: usize = 3;
 
 #[derive(Deserialize)]
 struct ClaimEvent {
@@ -41,13 +50,30 @@ impl Session {
         self.until_stream_is_needed().await;
         let request = self.request(Method::GET, "/events");
         let backoff = Backoff::up_to(RECONNECT_BACKOFF_MAX);
-        let mut reader = EventReader::new(request, Phase::Resuming, backoff);
+        let mut reader = EventReader::new(request.clone(), Phase::Resuming, backoff);
+        // Dropping the set closes the parked streams when the session ends.
+        let mut parked = JoinSet::new();
         loop {
-            let Err((action, error)) = self.read_events(&mut reader).await;
-            self.is_streaming.store(false, Ordering::Relaxed);
-            if action == Action::Report {
-                self.report(&self.note_end(error));
+            while parked.try_join_next().is_some() {}
+            if parked.len() < PARKED_MAX && !self.waiters.has_displaced() {
+                reader.restart_with(request.clone().header(ON_CLOSE, "withdraw-queued"));
+                let lines = self.read_events(&mut reader).await;
+                if lines.may_have_reached_member() {
+                    parked.spawn(park(lines, self.waiters.until_none()));
+                }
+            } else {
+                reader.restart_with(request.clone());
+                tokio::select! {
+                    _ = self.read_events(&mut reader) => {}
+                    // Get the header back for the next waiter.
+                    () = self.waiters.until_none() => {
+                        parked.shutdown().await;
+                        self.is_streaming.store(false, Ordering::Relaxed);
+                        continue;
+                    }
+                }
             }
+            self.is_streaming.store(false, Ordering::Relaxed);
             reader.backoff().wait().await;
             tokio::select! {
                 () = self.until_a_claim_waits() => {}
@@ -91,10 +117,19 @@ impl Session {
         self.transport.endpoints.reconnects.wait().await;
     }
 
-    async fn read_events(&self, reader: &mut EventReader) -> Result<Infallible, (Action, Error)> {
+    /// Handles the events from one connection, and returns that connection when it's interrupted.
+    async fn read_events(&self, reader: &mut EventReader) -> Lines {
         reader.silence_max = self.lease.lock().silence_max();
         loop {
-            let event = reader.next(&self.transport).await?;
+            let event = match reader.next(&self.transport).await {
+                Ok(event) => event,
+                Err(end) => {
+                    if end.action == Action::Report {
+                        self.report(&self.note_end(end.error));
+                    }
+                    return *end.lines;
+                }
+            };
             self.is_streaming.store(true, Ordering::Relaxed);
             reader.backoff().reset();
             if let Err(error) = self.handle_event(&event) {
@@ -130,5 +165,12 @@ impl Session {
 
     fn find_claim(&self, id: &str) -> Option<Arc<ClaimState>> {
         self.ledger.lock().claims.get(id).cloned()
+    }
+}
+
+async fn park(lines: Lines, no_waiters: impl Future<Output = ()>) {
+    tokio::select! {
+        () = lines.discard() => {}
+        () = no_waiters => {}
     }
 }

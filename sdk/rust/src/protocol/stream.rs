@@ -4,28 +4,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::BytesMut;
 use futures::stream::BoxStream;
-use http::header::CONTENT_TYPE;
-use http_body_util::BodyExt;
-use hyper::body::Incoming;
 use serde::Deserialize;
 use serde_json::Value;
-use tokio::time::timeout;
-use tokio_util::codec::{Decoder, LinesCodec};
 
 use super::decision::{Action, Cause, Phase};
 use super::endpoints::Route;
 use super::failure::{Failure, Retries};
+use super::lines::{Lines, STREAM_TYPE};
 use super::request::Request;
 use super::time::Backoff;
 use super::transport::Transport;
 use crate::error::{Error, Result};
 
-/// How long a stream may stay silent before it times out. Members send a heartbeat every 4 seconds.
+/// How often we ask members to send a heartbeat on a quiet stream.
+const HEARTBEAT: &str = "10s";
+/// How long a stream may stay silent before it times out.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
-
-const STREAM_TYPE: &str = "application/x-ndjson";
 
 /// A stream of updates that resumes automatically after an interruption.
 ///
@@ -55,11 +50,12 @@ pub(crate) struct EventReader {
     connection: Option<(Arc<Route>, Lines)>,
 }
 
-/// Reads a single streaming response line by line.
-struct Lines {
-    body: Incoming,
-    buffer: BytesMut,
-    codec: LinesCodec,
+/// Describes why a connection ended or couldn't be opened.
+pub(crate) struct Interruption {
+    pub(crate) action: Action,
+    pub(crate) error: Error,
+    /// The abandoned connection, which may still be open.
+    pub(super) lines: Box<Lines>,
 }
 
 impl EventReader {
@@ -68,7 +64,7 @@ impl EventReader {
         let mut retries = Retries::new(backoff);
         retries.phase = phase;
         Self {
-            request: request.header("accept", STREAM_TYPE),
+            request,
             retries,
             silence_max: SILENCE_MAX,
             connection: None,
@@ -77,21 +73,24 @@ impl EventReader {
 
     /// Returns the next event, connecting first if necessary. A heartbeat is returned as an event
     /// with an empty name. If the connection ends or can't be opened, returns what to do about it.
-    pub(crate) async fn next(&mut self, transport: &Transport) -> Result<Event, (Action, Error)> {
+    pub(crate) async fn next(&mut self, transport: &Arc<Transport>) -> Result<Event, Interruption> {
         loop {
-            let (route, lines) = match self.connection.take() {
-                Some((route, lines)) => (route, Some(lines)),
-                None => {
-                    let detour = self.retries.take_detour();
-                    (
-                        detour.unwrap_or_else(|| transport.endpoints.current()),
-                        None,
-                    )
+            let is_new = self.connection.is_none();
+            let (route, mut lines) = self
+                .connection
+                .take()
+                .unwrap_or_else(|| self.prepare_connection(transport));
+            let read = async {
+                if is_new {
+                    lines.receive(self.silence_max).await?;
                 }
+                self.read(&mut lines).await
             };
-            let read = self.read(transport, &route, lines);
             let failure = match route.left.run_until_cancelled(read).await {
-                Some(Ok(event)) => return Ok(event),
+                Some(Ok(event)) => {
+                    self.connection = Some((route, lines));
+                    return Ok(event);
+                }
                 Some(Err(failure)) => failure,
                 None => Failure::closed(),
             };
@@ -100,9 +99,20 @@ impl EventReader {
                 .settle(transport, &self.request, &route, &failure);
             self.disconnect();
             if action != Action::LogIn {
-                return Err((action, failure.error));
+                let error = failure.error;
+                return Err(Interruption {
+                    action,
+                    error,
+                    lines: Box::new(lines),
+                });
             }
         }
+    }
+
+    /// Closes the connection if it's still open, and uses `request` for the next one.
+    pub(super) fn restart_with(&mut self, request: Request) {
+        self.disconnect();
+        self.request = request;
     }
 
     pub(crate) fn backoff(&mut self) -> &mut Backoff {
@@ -122,21 +132,18 @@ impl EventReader {
         }
     }
 
-    async fn read(
-        &mut self,
-        transport: &Transport,
-        route: &Arc<Route>,
-        lines: Option<Lines>,
-    ) -> Result<Event, Failure> {
-        let mut lines = match lines {
-            Some(lines) => lines,
-            None => {
-                let open = Box::pin(Lines::open(transport, route, &self.request));
-                timeout(self.silence_max, open)
-                    .await
-                    .map_err(|_| Failure::timeout())??
-            }
-        };
+    fn prepare_connection(&mut self, transport: &Arc<Transport>) -> (Arc<Route>, Lines) {
+        let detour = self.retries.take_detour();
+        let route = detour.unwrap_or_else(|| transport.endpoints.current());
+        let request = self
+            .request
+            .clone()
+            .header("accept", STREAM_TYPE)
+            .header("quorate-heartbeat", HEARTBEAT);
+        (route.clone(), Lines::new(transport.clone(), route, request))
+    }
+
+    async fn read(&mut self, lines: &mut Lines) -> Result<Event, Failure> {
         self.retries.phase = Phase::Open;
         let event = match lines.next(self.silence_max).await?.trim_ascii() {
             "" => Event::default(),
@@ -146,55 +153,7 @@ impl EventReader {
             let reason = "the member asked the client to reconnect (goaway)";
             return Err(Failure::new(Cause::Unavailable, reason));
         }
-        self.connection = Some((route.clone(), lines));
         Ok(event)
-    }
-}
-
-impl Lines {
-    async fn open(
-        transport: &Transport,
-        route: &Route,
-        request: &Request,
-    ) -> Result<Self, Failure> {
-        request.validity.clone()?;
-        // Open a new connection, so that the stream doesn't take the idle one that keepalives use.
-        let mut connection = transport.dial(route).await?;
-        let response = transport.open(route, &mut connection, request).await?;
-        let is_stream = response
-            .headers()
-            .get(CONTENT_TYPE)
-            .is_some_and(|kind| kind.as_bytes().starts_with(STREAM_TYPE.as_bytes()));
-        if !is_stream {
-            let reason = format!("{} is not an event stream", request.path);
-            return Err(Error::Invalid(reason).into());
-        }
-        Ok(Self {
-            body: response.into_body(),
-            buffer: BytesMut::new(),
-            codec: LinesCodec::new(),
-        })
-    }
-
-    /// Returns the next complete line. We drive the codec ourselves because the timeout applies to
-    /// each frame, and a line can be many megabytes long.
-    async fn next(&mut self, silence_max: Duration) -> Result<String, Failure> {
-        loop {
-            if let Some(line) = self
-                .codec
-                .decode(&mut self.buffer)
-                .map_err(Failure::broken)?
-            {
-                return Ok(line);
-            }
-            let frame = timeout(silence_max, self.body.frame())
-                .await
-                .map_err(|_| Failure::timeout())?
-                .ok_or_else(Failure::closed)?
-                .map_err(Failure::broken)?;
-            self.buffer
-                .extend_from_slice(&frame.into_data().unwrap_or_default());
-        }
     }
 }
 
@@ -211,15 +170,24 @@ impl Subscription {
     }
 
     /// Returns the next event, preceded by any `part` events that belong to it.
-    pub(super) async fn next(&mut self, transport: &Transport) -> Result<Vec<Event>> {
+    pub(super) async fn next(&mut self, transport: &Arc<Transport>) -> Result<Vec<Event>> {
         let reader = &mut self.0;
         reader.backoff().reset();
         let mut events = Vec::new();
         loop {
             let event = match reader.next(transport).await {
                 Ok(event) => event,
-                Err((Action::Raise, error)) => return Err(error),
-                Err((action, error)) => {
+                Err(Interruption {
+                    action: Action::Raise,
+                    error,
+                    ..
+                }) => return Err(error),
+                Err(Interruption {
+                    action,
+                    error,
+                    lines,
+                }) => {
+                    drop(lines);
                     if action == Action::Report {
                         transport
                             .options

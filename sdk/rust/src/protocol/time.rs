@@ -90,8 +90,13 @@ impl Backoff {
     }
 
     pub(crate) async fn wait(&mut self) {
-        sleep(self.next.mul_f64(rand::random_range(0.5..1.0))).await;
+        sleep(self.next_delay()).await;
+    }
+
+    pub(crate) fn next_delay(&mut self) -> Duration {
+        let delay = self.next.mul_f64(rand::random_range(0.5..1.0));
         self.next = (self.next * 2).min(self.max);
+        delay
     }
 }
 

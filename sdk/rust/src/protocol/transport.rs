@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dial::{Credentials, uptime};
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join3};
 use http::header::{AUTHORIZATION, HOST};
 use http::{HeaderValue, Method, StatusCode};
 use http_body_util::{BodyExt, Full};
@@ -28,6 +28,7 @@ use super::failback;
 use super::failure::{Failure, Retries};
 use super::options::Options;
 use super::request::{Pacing, Request, Response, parse, unexpected};
+use super::session_dir::SessionDir;
 use super::time::{Backoff, Limit};
 use crate::error::{Error, Problem, Result, WAIT_TIMEOUT};
 
@@ -42,6 +43,7 @@ pub(crate) struct Transport {
     pub(super) endpoints: Arc<Endpoints>,
     /// The session deletions that weren't acknowledged within a TTL.
     pub(super) overdue_deletions: Mutex<Vec<Request>>,
+    pub(super) session_dir: Option<SessionDir>,
     /// Spawns the failback task at the first failover. We can't do that in the constructor, which
     /// may run outside a runtime.
     failback: Once,
@@ -62,6 +64,7 @@ impl Transport {
         Ok(Self {
             endpoints: Arc::new(Endpoints::new(&options)?),
             overdue_deletions: Mutex::default(),
+            session_dir: SessionDir::new(&options.session_dir)?,
             failback: Once::new(),
             closing,
             options,
@@ -107,7 +110,9 @@ impl Transport {
             match action {
                 Action::Retry => {
                     let retry_after = sleep(failure.retry_after());
-                    tokio::join!(retries.backoff.wait(), retry_after, self.pace(&request));
+                    let pause = join3(retries.backoff.wait(), retry_after, self.pace(&request));
+                    let stop = request.retry_until.clone().unwrap_or_default();
+                    stop.run_until_cancelled(pause).await.ok_or(failure.error)?;
                 }
                 Action::LogIn => {}
                 Action::Report | Action::Raise => return Err(failure.error),

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use http::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::json;
@@ -18,8 +20,9 @@ use crate::protocol::diagnostics::Hook;
 use crate::protocol::encoding::{Encoded, millis};
 use crate::protocol::ledger::Delivery;
 use crate::protocol::request::{Request, Resource};
-use crate::protocol::session::SessionUse;
+use crate::protocol::session::{Session, SessionUse};
 use crate::protocol::time::{Backoff, POLL_MAX};
+use crate::queue::pace::{Pace, Take};
 use crate::worker::{Handler, Signals, Worker};
 
 /// A queue message or a schedule tick. It may be delivered again if its worker dies.
@@ -60,6 +63,13 @@ struct Taken {
     token: u64,
     #[serde(flatten)]
     value: Encoded,
+}
+
+/// A message that has been taken but not settled yet.
+struct Job {
+    session: SessionUse,
+    delivery: Delivery,
+    message: Message,
 }
 
 /// A pending call to [`Queue::work`](crate::Queue::work).
@@ -124,18 +134,41 @@ impl Work {
         diagnostics.call(self.on_error.as_ref(), error);
     }
 
+    /// Keeps takes in flight while there are free handlers. Returns once the worker has been
+    /// stopped and all of its takes and handlers have finished.
     async fn run(self: Arc<Self>, signals: Signals) {
+        let stop = &signals.stop;
+        stop.run_until_cancelled(Box::pin(self.prepare())).await;
+        let mut pace = Pace::new();
+        let mut takes = FuturesUnordered::new();
         let mut handlers = JoinSet::new();
-        tokio::select! {
-            biased;
-            () = signals.stop.cancelled() => {}
-            () = Box::pin(self.dispatch(&mut handlers, &signals)) => {}
+        loop {
+            while !stop.is_cancelled()
+                && takes.len() + handlers.len() < self.workers
+                && let Some(take) = pace.begin()
+            {
+                takes.push(self.take(take, stop).map(move |outcome| (take, outcome)));
+            }
+            let (take, outcome) = tokio::select! {
+                Some(ended) = takes.next() => ended,
+                Some(_) = handlers.join_next() => continue,
+                else => return,
+            };
+            pace.end(take, &outcome);
+            match outcome {
+                Ok(Some(job)) => {
+                    // The session has to outlive the ack, because deleting it would requeue the
+                    // message.
+                    let holders = job.session.holders.clone();
+                    handlers.spawn(holders.track_future(self.clone().finish(job, signals.clone())));
+                }
+                Err(error) if !stop.is_cancelled() => self.report(&error),
+                Ok(None) | Err(_) => {}
+            }
         }
-        while handlers.join_next().await.is_some() {}
     }
 
-    /// Keeps one take in flight whenever there's room for another handler.
-    async fn dispatch(self: &Arc<Self>, handlers: &mut JoinSet<()>, signals: &Signals) {
+    async fn prepare(&self) {
         let mut backoff = Backoff::background();
         while let Some(request) = &self.preparation
             && let Err(error) = self.client.context.call(request.clone()).await
@@ -143,45 +176,52 @@ impl Work {
             self.report(&error);
             backoff.wait().await;
         }
-        loop {
-            if handlers.len() >= self.workers {
-                handlers.join_next().await;
-            }
-            match self.take(handlers, signals).await {
-                Ok(()) => backoff.reset(),
-                Err(error) => {
-                    self.report(&error);
-                    backoff.wait().await;
-                }
-            }
-        }
     }
 
-    /// Waits for a message and spawns a handler for it.
-    async fn take(self: &Arc<Self>, handlers: &mut JoinSet<()>, signals: &Signals) -> Result<()> {
+    /// Takes a message, or returns `None` if there isn't one. Canceling `stop` aborts a waiting
+    /// take, but lets an immediate one finish its current attempt.
+    async fn take(&self, take: Take, stop: &CancellationToken) -> Result<Option<Job>> {
+        let Take::Waiting { delay } = take else {
+            return self.send_take(Duration::ZERO, stop).await;
+        };
+        let waiting = async {
+            if let Some(delay) = delay {
+                sleep(delay).await;
+            }
+            // After a missed deadline, we back off before opening the next session. A call with a
+            // deadline would cut that backoff short, but nobody is waiting on a worker, so we wait
+            // out the full backoff before making the call.
+            self.client.context.transport.wait_to_reopen().await;
+            self.send_take(POLL_MAX, stop).await
+        };
+        stop.run_until_cancelled(waiting).await.unwrap_or(Ok(None))
+    }
+
+    async fn send_take(&self, wait: Duration, stop: &CancellationToken) -> Result<Option<Job>> {
         let context = &self.client.context;
-        // After a missed deadline, we back off before opening the next session. A call with a
-        // deadline would cut that backoff short, but nobody is waiting on a worker, so we wait out
-        // the full backoff before making the call.
-        context.transport.wait_to_reopen().await;
         let mut session = context.shared_session();
         let _in_flight = session.ledger.lock().begin_take(&self.queue).drop_guard();
-        let mut body = json!({ "session": session.id, "wait": millis(POLL_MAX) });
+        let mut body = json!({ "session": session.id });
+        if !wait.is_zero() {
+            body["wait"] = millis(wait).into();
+        }
         if let Some(count) = self.max_attempts {
             body["max_attempts"] = count.into();
         }
-        let request = self
+        let mut request = self
             .queue
             .request(Method::POST, "/claims")
             .json(&body)
-            .polling(POLL_MAX);
-        let time = context.options().timeout.saturating_add(POLL_MAX);
+            .polling(wait);
+        request.retry_until = Some(stop.clone());
+        let time = context.options().timeout.saturating_add(wait);
         session.is_taking = true;
         let response = context.within(time, Box::pin(session.send(request))).await;
-        session.is_taking = false;
+        // A take that we didn't retry counts as aborted, since its response may have been lost.
+        session.is_taking = response.is_err() && stop.is_cancelled();
         let response = response?;
         if response.status == StatusCode::NO_CONTENT {
-            return Ok(());
+            return Ok(None);
         }
         let taken: Taken = response.json()?;
         session.check()?;
@@ -197,22 +237,37 @@ impl Work {
             token: taken.token,
             ended: CancellationToken::new(),
         };
-        // The session has to outlive the ack, because deleting it would requeue the message.
-        let holders = session.holders.clone();
-        let job = self
-            .clone()
-            .handle(session, delivery, message, signals.clone());
-        handlers.spawn(holders.track_future(job));
-        Ok(())
+        Ok(Some(Job {
+            session,
+            delivery,
+            message,
+        }))
     }
 
-    async fn handle(
-        self: Arc<Self>,
-        session: SessionUse,
-        delivery: Delivery,
-        message: Message,
-        signals: Signals,
-    ) {
+    /// Handles a message unless the worker has been stopped, and then settles its delivery.
+    async fn finish(self: Arc<Self>, job: Job, signals: Signals) {
+        let Job {
+            session,
+            delivery,
+            message,
+        } = job;
+        let request = if signals.stop.is_cancelled() {
+            delivery.return_unhandled()
+        } else if let Err(error) = self.handle(&session, message, &signals).await {
+            self.report(&error);
+            delivery.nack(&json!({}))
+        } else {
+            delivery.ack()
+        };
+        // If the session is lost first, leave the delivery in the ledger. Otherwise, the session's
+        // cleanup would treat the delivery as a stray and requeue the message as though no handler
+        // had seen it.
+        if session.settle(request).await {
+            session.ledger.lock().deliveries.remove(&delivery);
+        }
+    }
+
+    async fn handle(&self, session: &Session, message: Message, signals: &Signals) -> Result<()> {
         let ended = message.ended.clone();
         let mut unsignalled: Result<()> = Ok(());
         let end = async {
@@ -227,20 +282,8 @@ impl Work {
             unsignalled = Err(cause.clone());
             cause
         };
-        let outcome = self.handler.call(message, &self.queue, &session, end).await;
-        let request = match &outcome.and(unsignalled) {
-            Ok(()) => delivery.ack(),
-            Err(error) => {
-                self.report(error);
-                delivery.nack(&json!({}))
-            }
-        };
-        // If the session is lost first, leave the delivery in the ledger. Otherwise, the session's
-        // cleanup would treat the delivery as a stray and requeue the message as though no handler
-        // had seen it.
-        if session.settle(request).await {
-            session.ledger.lock().deliveries.remove(&delivery);
-        }
+        let outcome = self.handler.call(message, &self.queue, session, end).await;
+        outcome.and(unsignalled)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Work queues.
 
 pub(crate) mod consumer;
+mod pace;
 
 use std::time::Duration;
 

@@ -101,9 +101,7 @@ impl<'de> Deserializer<'de> for Node<'de> {
             let parts = json!([duration.as_secs(), duration.subsec_nanos()]);
             return parts.deserialize_any(visitor).map_err(Mismatch::custom);
         }
-        // We only call this for its error, since a number or a list can't populate a struct.
-        self.members(Layout::Nested)?;
-        visitor.visit_map(Members::named(self.fields(fields)))
+        visitor.visit_map(Members::named(self.fields(fields)?))
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
