@@ -22,7 +22,7 @@ export type {
     Settings,
 } from "./recipes/config/config.js";
 export type { Counter } from "./recipes/counter.js";
-export type { Election, Leader } from "./recipes/election.js";
+export type { Election, Leader, LeadOptions } from "./recipes/election.js";
 export type { Group, GroupMember, Membership } from "./recipes/group.js";
 export type { Change, Entry, KV, WriteOptions } from "./recipes/kv.js";
 export type {

@@ -28,6 +28,25 @@ test("a closed idle connection is replaced without a failover", async () => {
   expect(logger.warn).not.toHaveBeenCalled();
 });
 
+test("an idle connection is closed before the limit that a proxy announces", async () => {
+  const headers = { connection: "keep-alive", "keep-alive": "timeout=2" };
+  const proxy = createServer({ keepAliveTimeout: 0 }, (_, response) =>
+    response.writeHead(200, headers).end('{"value":1}'),
+  );
+  const closed = once(proxy, "connection").then(([socket]) =>
+    once(socket, "close"),
+  );
+  await once(proxy.listen(0, "127.0.0.1"), "listening");
+  const q = new Quorate({ endpoints: `127.0.0.1:${proxy.address().port}` });
+  try {
+    expect(await q.counter("x").get()).toBe(1);
+    await closed;
+  } finally {
+    await q.close();
+    proxy.close();
+  }
+}, 40_000); // Without the header, the client would wait for 50 seconds.
+
 describe("a write that must not be repeated", () => {
   let proxy, q, sockets, losesResponses;
 

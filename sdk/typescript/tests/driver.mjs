@@ -28,6 +28,15 @@ const aborted = async (signal) => signal.aborted || once(signal, "abort");
 const bytes = (data) => Buffer.from(data, "base64");
 const base64 = (value) => value?.toString("base64") ?? null;
 
+/** Passes if the file is missing, blocks while it contains `hang`, and otherwise fails. */
+async function checkHealthFile(path) {
+  const read = () => readFile(path, "utf8").catch(() => undefined);
+  let text;
+  while ((text = await read())?.includes("hang"))
+    await setTimeout(20, undefined, { ref: false });
+  if (text !== undefined) throw new Error("sick");
+}
+
 /** Returns the model for sdk/tests/bindings.json. */
 async function tableModel() {
   const { z } = await import("zod");
@@ -116,6 +125,7 @@ class Command {
       token: token_file && (() => readFile(token_file, "utf8")),
       ttlMs: ms(fields.ttl),
       timeoutMs: ms(fields.timeout),
+      sessionDir: fields.session_dir,
       onState: (state) => this.emit("state", { state }),
     };
     q = testMember ? testMember.client(options) : new Quorate(options);
@@ -206,9 +216,9 @@ class Command {
     this.emit("released");
   }
 
-  run_election({ name, value, stubborn }) {
+  run_election({ name, value, stubborn, health }) {
     const gate = this.gate();
-    const worker = q.election(name).run(value, async ({ token, signal }) => {
+    const lead = async ({ token, signal }) => {
       this.emit("leading", { token });
       await aborted(signal);
       if (stubborn) {
@@ -216,8 +226,9 @@ class Command {
         await gate;
       }
       this.emit("deposed");
-    });
-    made.set(this.id, worker);
+    };
+    const options = { health: health && (() => checkHealthFile(health)) };
+    made.set(this.id, q.election(name).run(value, lead, options));
   }
 
   async leader({ name }) {

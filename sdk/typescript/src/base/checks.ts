@@ -25,7 +25,8 @@ export function checkOptionNames<T extends object>(
 export function checkDurations(
     values: Record<string, number | undefined>,
 ): void {
-    for (const [name, ms] of Object.entries(values)) {
+    for (const name of Object.keys(values)) {
+        const ms = values[name];
         if (ms !== undefined && !(typeof ms === "number" && ms >= 0)) {
             throw new RangeError(
                 `${name} must be a non-negative number, not ${ms}`,

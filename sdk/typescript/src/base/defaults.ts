@@ -2,6 +2,7 @@
 
 import { readFileSync } from "node:fs";
 import { hostname } from "node:os";
+import { resolve } from "node:path";
 import { checkDurations, checkOptionNames } from "./checks.js";
 import type { ClientOptions, DrainOptions, Logger } from "./options.js";
 import { segment } from "./paths.js";
@@ -31,10 +32,14 @@ const CLIENT_OPTIONS = [
     "name",
     "ttlMs",
     "timeoutMs",
+    "sessionDir",
     "onState",
     "onError",
     "logger",
 ] as const;
+
+/** A Unix socket's address has room for 107 bytes, which must include the socket's name. */
+const LONGEST_SESSION_DIR_BYTES = 70;
 
 export function withDefaults(
     options: ClientOptions,
@@ -78,8 +83,23 @@ export function withDefaults(
         name: options.name || hostname(),
         ttlMs,
         timeoutMs,
+        sessionDir: sessionDirOf(options.sessionDir ?? env.QUORATE_SESSION_DIR),
         logger: options.logger ?? console,
     };
+}
+
+function sessionDirOf(path = ""): string | undefined {
+    if (typeof path !== "string")
+        throw new TypeError("sessionDir must be a string");
+    if (!path) return undefined;
+    const absolute = resolve(path);
+    if (Buffer.byteLength(absolute) > LONGEST_SESSION_DIR_BYTES) {
+        throw new RangeError(
+            `the session directory ${absolute} is longer than ` +
+                `${LONGEST_SESSION_DIR_BYTES} bytes; choose a shorter path`,
+        );
+    }
+    return absolute;
 }
 
 function readCaFile(file: string): Buffer {

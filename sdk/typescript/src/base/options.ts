@@ -63,11 +63,22 @@ export interface ClientOptions {
      * How long a session lives without a keepalive. Defaults to 30,000.
      *
      * The client treats its locks as lost after two thirds of this time. A crashed process keeps
-     * its locks for anywhere from two thirds of the TTL to the full TTL.
+     * its locks for anywhere from two thirds of the TTL to the full TTL, unless you set
+     * `sessionDir`.
      */
     ttlMs?: number;
     /** The timeout for calls that don't wait for other clients. Defaults to 30,000. */
     timeoutMs?: number;
+    /**
+     * A private, local directory that your service's processes share. When one of them dies, its
+     * replacement or a sibling frees its locks without waiting for the TTL. Subprocesses and writes
+     * in flight can outlive a process, so use this with fenced work. See
+     * `docs/recipes/crashes.md`.
+     *
+     * Defaults to `QUORATE_SESSION_DIR`, and an empty string means none. The absolute path can be
+     * up to 70 bytes long. Outside Linux, the client logs a warning and ignores the directory.
+     */
+    sessionDir?: string;
     /** Called whenever the connection state changes. */
     onState?: (state: State) => unknown;
     /** Called with each background error. */

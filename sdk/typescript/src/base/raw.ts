@@ -1,6 +1,6 @@
 // Defines the types used by `request` and `events`.
 
-import type { IncomingHttpHeaders } from "node:http";
+import type { IncomingHttpHeaders, IncomingMessage } from "node:http";
 import type { CallOptions } from "./options.js";
 
 /** Options for a raw REST request. */
@@ -15,11 +15,21 @@ export interface RequestOptions extends CallOptions {
 
 /** A successful response. */
 export class RawResponse {
-    constructor(
-        readonly status: number,
-        readonly headers: IncomingHttpHeaders,
-        readonly body: Buffer,
-    ) {}
+    readonly status: number;
+    readonly body: Buffer;
+    readonly #incoming: IncomingMessage;
+
+    /** @internal */
+    constructor(incoming: IncomingMessage, body: Buffer) {
+        this.status = incoming.statusCode ?? 0;
+        this.body = body;
+        this.#incoming = incoming;
+    }
+
+    // Node parses the headers on first use, and most calls never need them.
+    get headers(): IncomingHttpHeaders {
+        return this.#incoming.headers;
+    }
 
     /** Parses the body as JSON, or returns `null` if it's empty. */
     json<T = unknown>(): T {

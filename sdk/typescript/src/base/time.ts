@@ -90,9 +90,11 @@ export class Wait implements Limit {
 
 /** Lets tasks wait until a predicate holds. */
 export class Condition {
-    readonly #waiters = new Set<() => void>();
+    /** Created on demand, since most conditions never have a waiter. */
+    #waiters?: Set<() => void>;
 
     notify(): void {
+        if (!this.#waiters) return;
         for (const wake of this.#waiters) wake();
     }
 
@@ -107,11 +109,12 @@ export class Condition {
             signal?.throwIfAborted();
             const remaining = deadline - clock();
             if (remaining <= 0) return false;
+            const waiters = (this.#waiters ??= new Set());
             await new Promise<void>((resolve) => {
                 const wake = () => {
                     clearTimeout(timer);
                     unsubscribe();
-                    this.#waiters.delete(wake);
+                    waiters.delete(wake);
                     resolve();
                 };
                 const timer = setTimeout(
@@ -120,7 +123,7 @@ export class Condition {
                 );
                 if (isBackground) timer.unref();
                 const unsubscribe = onAbort(signal, wake);
-                this.#waiters.add(wake);
+                waiters.add(wake);
             });
         }
         return true;

@@ -46,3 +46,9 @@ export function encode(value: unknown): { bytes: Buffer; mediaType: string } {
 export function decode({ value, encoding }: Encoded): Buffer {
     return Buffer.from(value, encoding === "base64" ? "base64" : "utf8");
 }
+
+export function decodeText(encoded: Encoded): string {
+    return encoded.encoding === "base64"
+        ? decode(encoded).toString()
+        : encoded.value;
+}

@@ -44,7 +44,10 @@ export class Claim extends Holder {
      * Called once a member has confirmed the deletion, or once we know that no deletion is needed.
      */
     onDeleted?: () => void;
-    readonly #idSuffix = randomUUID();
+    /** Whether this acquisition has had to rejoin the queue, with this claim or an earlier one. */
+    hasLostPlace = false;
+    /** The end of a UUID has 62 random bits, which is plenty within one session. */
+    readonly #idSuffix = randomUUID().slice(-17);
     /** Whether a PUT may have created the claim, in which case we need to send a DELETE. */
     #mayExist = false;
     // An event can arrive before the PUT response, or refer to a withdrawn attempt with the same
@@ -74,8 +77,13 @@ export class Claim extends Holder {
         return isElection(this.target.resource);
     }
 
+    /** Whether the claim is queued, or may be because its first PUT is still in flight. */
+    get isWaiting(): boolean {
+        return !this.token && !this.stopped.isSet;
+    }
+
     get isQueued(): boolean {
-        return Boolean(this.document) && !this.token && !this.stopped.isSet;
+        return Boolean(this.document) && this.isWaiting;
     }
 
     /** What the server decided about the latest PUT, as far as we know. */
@@ -94,7 +102,10 @@ export class Claim extends Holder {
             const { checkMayWait } = session.context;
             const response = await session.send(request, wait, checkMayWait);
             this.#mayExist = true;
-            this.document = response.json();
+            const document = response.json<ClaimDocument>();
+            const { create_revision: previous } = this.document ?? document;
+            this.hasLostPlace ||= document.create_revision !== previous;
+            this.document = document;
         } catch (error) {
             this.#mayExist ||= request.phase === "in-doubt";
             if (!hasCode(error, "lock-held")) throw error;

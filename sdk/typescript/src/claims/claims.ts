@@ -32,6 +32,12 @@ export class Claims {
         sessions.on("created", (session) => {
             const table = new ClaimTable(session);
             this.#streams.set(session, new SessionStream(session, table));
+            const { directory } = sessions;
+            if (!directory) return;
+            session.on("tick", () => {
+                if (table.hasClaim(({ isQueued }) => isQueued))
+                    directory.scanSoon(session);
+            });
         });
     }
 
@@ -41,22 +47,28 @@ export class Claims {
         const gate = this.#gates.get(target.resource) ?? new Set();
         this.#gates.set(target.resource, gate.add(changed));
         const first = () => gate.values().next().value;
+        const isFirst = () => {
+            this.context.checkMayWait();
+            return first() === changed;
+        };
+        let hasLostPlace = false;
         try {
             // If the wait expires, the caller bypasses the gate for its last try.
-            await changed.waitFor(() => {
-                this.context.checkMayWait();
-                return first() === changed;
-            }, wait.until);
+            if (!isFirst()) await changed.waitFor(isFirst, wait.until);
             for (;;) {
                 wait.signal?.throwIfAborted();
                 const claim = new Claim(this.sessions, target, changed);
+                claim.hasLostPlace = hasLostPlace;
                 if (await this.#tryClaim(claim, wait)) return claim;
+                hasLostPlace = claim.hasLostPlace;
                 this.context.checkMayWait();
             }
         } finally {
             gate.delete(changed);
             if (gate.size === 0) this.#gates.delete(target.resource);
             first()?.notify();
+            const { shared } = this.sessions;
+            if (shared) this.#streams.get(shared)!.onWaitEnded();
         }
     }
 
@@ -80,6 +92,8 @@ export class Claims {
         } catch (error) {
             const isLost =
                 error instanceof SessionEnded || hasCode(error, "claim-lost");
+            if (error instanceof LockHeld)
+                this.sessions.directory?.scanSoon(claim.session!);
             if (!isLost) {
                 // `LockHeld` means that a member has just responded, so the withdrawal will be
                 // quick and we can await it. After any other error, such as an abort, we mustn't
@@ -109,7 +123,10 @@ export class Claims {
             if (isDecided()) break;
             await this.#waitForEvent(claim, wait, isDecided);
         } while (!isDecided());
-        if (claim.outcome === "gone") return false;
+        if (claim.outcome === "gone") {
+            claim.hasLostPlace = true;
+            return false;
+        }
         claim.beginHold(session);
         return true;
     }
@@ -131,18 +148,19 @@ export class Claims {
             const limit = within(wait.nextPollMs(intervalMs), wait.signal);
             if (await claim.changed.waitFor(isDecided, limit)) return;
             if (wait.isOver) return;
-            this.#warnOfLocalHolder(claim);
+            this.#warnOfLocalHolder(claim, intervalMs);
         } while (stream.isUp);
     }
 
-    #warnOfLocalHolder(claim: Claim): void {
+    #warnOfLocalHolder(claim: Claim, waitedMs: number): void {
         const isRival = ({ name }: Holder) => name === claim.name;
         if (this.#warned.has(claim)) return;
         if (!Holder.allOf(this.sessions).some(isRival)) return;
         this.#warned.add(claim);
+        const name = claim.name.slice(claim.name.indexOf("/") + 1);
         this.context.diagnostics.warn(
-            `still waiting for ${claim.name}, which this process already ` +
-                "holds; locks are not reentrant",
+            `still waiting for lock ${JSON.stringify(name)} after ` +
+                `${waitedMs / 1000}s; it is held in this process`,
         );
     }
 }

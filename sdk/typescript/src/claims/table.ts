@@ -56,6 +56,10 @@ export class ClaimTable {
         claim.onDeleted = () => this.claims.delete(id);
     }
 
+    hasClaim(isMatch: (claim: Claim) => boolean): boolean {
+        return this.claims.values().some(isMatch);
+    }
+
     /**
      * Tracks a take while it's in flight, since a delivery that we don't recognize might belong to
      * it.

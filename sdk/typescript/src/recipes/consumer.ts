@@ -1,13 +1,15 @@
 // Takes messages from a queue, runs their handlers, and settles them.
 //
-// At most one take is in flight, and only while a handler is free. This means that the client never
-// buffers messages, and has just one request to withdraw when it stops.
+// Each take in flight reserves a free handler, so the client never buffers messages. One take waits
+// for a message. While messages keep coming, we add extra takes that don't wait, so an idle worker
+// has a single request open and there's only ever one to abort.
 
 import { checkCounts, checkDurations, checkHandler } from "../base/checks.js";
 import { Condition, FOREVER, POLL_MS, within } from "../base/time.js";
 import { decode, type Encoded, formatDuration } from "../base/values.js";
 import { returnUnhandled } from "../claims/table.js";
 import { Holder } from "../session/holder.js";
+import { SessionEnded } from "../session/retry.js";
 import type { Session } from "../session/session.js";
 import { Use } from "../session/use.js";
 import { Request } from "../transport/request.js";
@@ -18,6 +20,8 @@ import type { Handler, WorkOptions } from "./worker.js";
 
 /** The options that queues and schedules share. */
 export const HANDLER_OPTIONS = ["maxAttempts", "timeoutMs", "onError"] as const;
+
+const MAX_TAKES = 32;
 
 interface DeliveryDocument extends Encoded {
     claim: string;
@@ -30,6 +34,9 @@ export class Consumer extends Service {
     readonly #changed = new Condition();
     readonly #deliveries = new Set<Promise<void>>();
     readonly #use: Use;
+    #allowedTakes = 1;
+    /** How many takes are in flight, not counting the one that waits. */
+    #extraTakes = 0;
 
     constructor(
         readonly core: Core,
@@ -46,16 +53,15 @@ export class Consumer extends Service {
     }
 
     protected async step(): Promise<void> {
-        const { workers = 1 } = this.options;
-        const hasFreeWorker = () => this.#deliveries.size < workers;
-        await this.#changed.waitFor(hasFreeWorker, this.untilStopped);
+        await this.#changed.waitFor(() => this.#room > 0, this.untilStopped);
         await this.#use.backOff(this.untilStopped);
         const session = await this.#use.attach(this.context.limit(this));
-        const table = this.core.claims.tableOf(session);
-        await table.trackTake(this.path, this.#take(session));
+        await this.#take(session, POLL_MS);
+        this.#fillRoom(session);
     }
 
     protected override async finish(): Promise<void> {
+        await this.#changed.waitFor(() => this.#extraTakes === 0);
         const { session } = this.#use;
         if (session?.openingDone.isSet) {
             await session.retry(this.path, async () => {
@@ -70,28 +76,71 @@ export class Consumer extends Service {
         await Promise.all(this.#deliveries);
     }
 
-    async #take(session: Session): Promise<void> {
+    /** How many takes may be in flight besides the extra ones. */
+    get #room(): number {
+        const { workers = 1 } = this.options;
+        const freeHandlers = workers - this.#deliveries.size;
+        return Math.min(this.#allowedTakes, freeHandlers) - this.#extraTakes;
+    }
+
+    /** Uses any room for more takes, always leaving one place for the take that waits. */
+    #fillRoom(session: Session): void {
+        this.#changed.notify();
+        while (this.#room > 1 && session.isAlive() && !this.signal.aborted)
+            this.context.diagnostics.spawn(() => this.#takeExtra(session));
+    }
+
+    async #takeExtra(session: Session): Promise<void> {
+        this.#extraTakes++;
+        try {
+            await this.#take(session);
+        } catch (error) {
+            if (!this.signal.aborted && !(error instanceof SessionEnded))
+                this.logError(error);
+        }
+        this.#extraTakes--;
+        this.#fillRoom(session);
+    }
+
+    #take(session: Session, waitMs?: number): Promise<void> {
+        const table = this.core.claims.tableOf(session);
+        return table.trackTake(this.path, this.#sendTake(session, waitMs));
+    }
+
+    async #sendTake(session: Session, waitMs?: number): Promise<void> {
         const body = {
             session: session.id,
-            wait: formatDuration(POLL_MS),
+            wait: formatDuration(waitMs),
             max_attempts: this.options.maxAttempts,
         };
         const request = new Request("POST", `${this.path}/claims`, {
             body,
-            pollMs: POLL_MS,
+            pollMs: waitMs,
         });
+        // Stopping aborts the take that waits, but lets the others finish their current attempt.
         const limit = within(
-            this.context.options.timeoutMs + POLL_MS,
-            this.signal,
+            this.context.options.timeoutMs + request.pollMs,
+            waitMs ? this.signal : undefined,
         );
-        const response = await session.send(request, limit);
-        if (response.status === 204) return;
-        const delivery = new Delivery(this, response.json()).run(session);
+        let document: DeliveryDocument | null = null;
+        try {
+            const check = () => this.signal.throwIfAborted();
+            document = (await session.send(request, limit, check)).json();
+        } finally {
+            this.#allowedTakes = document
+                ? Math.min(this.#allowedTakes + 1, MAX_TAKES)
+                : 1;
+        }
+        if (document) this.#deliver(session, document);
+    }
+
+    #deliver(session: Session, document: DeliveryDocument): void {
+        const delivery = new Delivery(this, document).run(session);
         this.#deliveries.add(delivery);
         this.context.diagnostics.spawn(async () => {
             await delivery;
             this.#deliveries.delete(delivery);
-            this.#changed.notify();
+            this.#fillRoom(session);
         });
     }
 }

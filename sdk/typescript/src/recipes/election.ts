@@ -8,6 +8,7 @@ import { decode, type Encoded } from "../base/values.js";
 import type { Claims } from "../claims/claims.js";
 import { follow } from "../transport/stream.js";
 import type { Core } from "./core.js";
+import { LeaderHealth } from "./leader-health.js";
 import { type Held, Hold, hold } from "./lock.js";
 import { Service } from "./service.js";
 import type { Worker } from "./worker.js";
@@ -19,6 +20,22 @@ export interface Leader {
     value: string;
     token: number;
     name?: string;
+}
+
+/** Options for {@link Election.run}. */
+export interface LeadOptions {
+    /**
+     * Checks the leader's health, and fails by throwing or returning `false`. It may be async. It's
+     * called when a term starts, and again one second after each call finishes.
+     *
+     * Once failing or hanging calls add up to 10 seconds, the term's signal aborts. Each pass takes
+     * 0.1 seconds off that total. The client resigns when `lead` returns, or after a third of
+     * `ttlMs` at the latest, and doesn't campaign again until `lead` has returned and a new call
+     * has passed. Calls never overlap, so give yours a timeout.
+     */
+    health?: () => unknown;
+    /** Called instead of the client's hook when `lead`, `health`, or a request fails. */
+    onError?: OnError;
 }
 
 /**
@@ -46,7 +63,7 @@ export interface Election {
     run(
         value: string,
         lead: (term: Held) => unknown,
-        options?: { onError?: OnError },
+        options?: LeadOptions,
     ): Worker;
     /** Returns the current leader, or null if there isn't one. */
     leader(options?: CallOptions): Promise<Leader | null>;
@@ -66,9 +83,8 @@ export function election(core: Core, name: string): Election {
             return hold(claims, path, { value }, options);
         },
         run(value, lead, options) {
-            checkOptionNames(options, ["onError"]);
-            const onError = options?.onError;
-            return core.start(new Campaign(claims, path, value, lead, onError));
+            checkOptionNames(options, ["health", "onError"]);
+            return core.start(new Campaign(claims, path, value, lead, options));
         },
         async leader(options) {
             checkOptionNames(options, ["signal"]);
@@ -93,15 +109,19 @@ export function election(core: Core, name: string): Election {
 
 /** Leads one term after another, resigning only after the leader's function has returned. */
 class Campaign extends Service {
+    readonly #health: LeadOptions["health"];
+
     constructor(
         private readonly claims: Claims,
         path: string,
         private readonly value: string,
         private readonly lead: (term: Held) => unknown,
-        onError?: OnError,
+        { health, onError }: LeadOptions = {},
     ) {
         super(claims.context, path, onError);
         checkHandler(lead);
+        if (health !== undefined) checkHandler(health);
+        this.#health = health;
         if (typeof value !== "string")
             throw new TypeError("value must be a string");
     }
@@ -112,6 +132,8 @@ class Campaign extends Service {
             { resource: path, body: { value } },
             new Wait({ signal }),
         );
+        const checks =
+            this.#health && new LeaderHealth(this, claim, this.#health);
         try {
             if (!signal.aborted && !claim.isLost())
                 await this.callHandler(claim, () => this.lead(new Hold(claim)));
@@ -125,6 +147,7 @@ class Campaign extends Service {
         claim.tell();
         await claim.end();
         await sleep(BETWEEN_TERMS_MS, signal);
+        await checks?.mayCampaign.wait(this.untilStopped);
     }
 }
 

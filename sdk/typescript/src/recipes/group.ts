@@ -4,9 +4,10 @@ import { checkOptionNames } from "../base/checks.js";
 import type { CallOptions } from "../base/options.js";
 import { segment } from "../base/paths.js";
 import { type Limit, SHORTEST_CALL_MS, within } from "../base/time.js";
-import { decode, type Encoded } from "../base/values.js";
+import { decodeText, type Encoded } from "../base/values.js";
 import type { Session } from "../session/session.js";
 import { Use } from "../session/use.js";
+import type { Context } from "../transport/context.js";
 import { Request } from "../transport/request.js";
 import { follow } from "../transport/stream.js";
 import type { Core } from "./core.js";
@@ -42,8 +43,13 @@ export interface Membership extends AsyncDisposable {
     leave(): Promise<void>;
 }
 
+interface MemberDocument extends Encoded {
+    session: string;
+    create_revision: number;
+}
+
 interface GroupDocument {
-    members: (GroupMember & Encoded)[];
+    members: MemberDocument[];
 }
 
 /** @internal */
@@ -67,20 +73,38 @@ export function group(core: Core, name: string): Group {
         },
         async members(options) {
             checkOptionNames(options, ["signal"]);
-            return membersOf(await context.get(path, options));
+            const { members } = await context.get<GroupDocument>(path, options);
+            return members.map(memberOf);
         },
-        async *observe(options) {
-            checkOptionNames(options, ["signal"]);
-            const events = follow<GroupDocument>(
-                context,
-                `${path}/events`,
-                options,
-            );
-            for await (const { event, data } of events) {
-                if (event === "members") yield membersOf(data);
-            }
-        },
+        observe: (options) => observe(context, path, options),
     };
+}
+
+async function* observe(
+    context: Context,
+    path: string,
+    options?: CallOptions,
+): AsyncGenerator<GroupMember[], void> {
+    checkOptionNames(options, ["signal"]);
+    const events = follow<GroupDocument & MemberDocument>(
+        context,
+        `${path}/events`,
+        options,
+        { "quorate-members": "changes" },
+    );
+    const members = new Map<string, GroupMember>();
+    const add = (member: MemberDocument) =>
+        members.set(idOf(member), memberOf(member));
+    for await (const { event, data } of events) {
+        if (event === "members") {
+            members.clear();
+            data.members.forEach(add);
+        } else if (event === "joined") add(data);
+        else if (event === "left") members.delete(idOf(data));
+        else continue;
+        // The caller owns what we yield, and may change it.
+        yield Array.from(members.values(), (member) => ({ ...member }));
+    }
 }
 
 /** Keeps the client in a group by rejoining with each new session. */
@@ -117,9 +141,11 @@ class Presence extends Service {
     }
 }
 
-function membersOf({ members }: GroupDocument): GroupMember[] {
-    return members.map((member) => ({
-        value: decode(member).toString(),
-        session: member.session,
-    }));
+function memberOf(member: MemberDocument): GroupMember {
+    return { value: decodeText(member), session: member.session };
+}
+
+/** Identifies one membership, since a session can leave and join again. */
+function idOf({ session, create_revision }: MemberDocument): string {
+    return `${session}/${create_revision}`;
 }

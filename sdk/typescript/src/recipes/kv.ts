@@ -10,6 +10,7 @@ import type { CallOptions } from "../base/options.js";
 import { segment, withQuery } from "../base/paths.js";
 import {
     decode,
+    decodeText,
     encode,
     type Encoded,
     formatDuration,
@@ -215,7 +216,7 @@ function entryOf(document: KeyDocument): Entry {
 }
 
 function keyOf({ key, key_encoding }: KeyDocument): string {
-    return decode({ value: key, encoding: key_encoding }).toString();
+    return decodeText({ value: key, encoding: key_encoding });
 }
 
 function pathOf(key: string): string {

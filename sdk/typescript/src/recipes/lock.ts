@@ -173,7 +173,6 @@ abstract class Handle {
  */
 export class Hold extends Handle implements Held {
     readonly token: number;
-    readonly signal: AbortSignal;
     readonly #claim: Claim;
     #isReleased = false;
 
@@ -181,7 +180,10 @@ export class Hold extends Handle implements Held {
         super();
         this.token = claim.token;
         this.#claim = claim;
-        this.signal = claim.signal;
+    }
+
+    get signal(): AbortSignal {
+        return this.#claim.signal;
     }
 
     /** Returns the header value that makes a write conditional on a lock or leadership. */

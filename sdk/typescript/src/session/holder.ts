@@ -1,7 +1,7 @@
 // Ends every hold with the same sequence: signal the application, wait for it to stop, and release.
 //
 // The next holder starts as soon as we release, so we first need the application to confirm that it
-// has stopped by calling `end`. The only exception is a `holdAtMost` limit.
+// has stopped by calling `end`. The only exception is a holder that we evict.
 
 import { LockLost } from "../base/errors.js";
 import { clock, Flag, GRACE_MS, inBackground, within } from "../base/time.js";
@@ -16,7 +16,6 @@ export abstract class Holder extends Use {
     abstract readonly name: string;
     abstract readonly isLeader: boolean;
     readonly #controller = new AbortController();
-    readonly signal: AbortSignal = this.#controller.signal;
     heldSince = Infinity;
     /** Set if the hold was cut short. It isn't set for a leader that was signaled by a drain. */
     loss?: LockLost;
@@ -34,6 +33,11 @@ export abstract class Holder extends Use {
         return holders.filter((holder) => holder instanceof Holder);
     }
 
+    /** Node creates the signal on first use, which is costly, so only read it when it's needed. */
+    get signal(): AbortSignal {
+        return this.#controller.signal;
+    }
+
     /** Sends the release, and resolves once a member has confirmed it or it's no longer needed. */
     protected abstract sendRelease(): Promise<void>;
 
@@ -44,17 +48,17 @@ export abstract class Holder extends Use {
         session.holders.add(this);
     }
 
-    /**
-     * Signals a loss after `ms`, gives the holder its allotted time to stop, and then releases the
-     * hold.
-     */
+    /** Evicts the holder after `ms`. */
     holdAtMost(ms: number | undefined): void {
         if (ms === undefined) return;
         this.#holdUntil = clock() + ms;
-        this.#unlessStoppedWithin(ms, () => {
-            this.lose(LIMIT_IS_OVER);
-            this.#unlessStoppedWithin(this.#timeToStopMs, () => this.release());
-        });
+        this.#unlessStoppedWithin(ms, () => this.evict(LIMIT_IS_OVER));
+    }
+
+    /** Signals a loss, gives the holder its allotted time to stop, and then releases the hold. */
+    evict(reason: string): void {
+        this.lose(reason);
+        this.#unlessStoppedWithin(this.#timeToStopMs, () => this.release());
     }
 
     /** Signals the application to stop. If this is called more than once, the first reason wins. */

@@ -39,7 +39,8 @@ const TICK_MS = 200;
  */
 export type Sharing = "shared" | "dedicated";
 
-interface Lifetime {
+interface SessionDocument {
+    scope?: string;
     ttl: string;
     keepalive_interval_ms: number;
     client_deadline_ms: number;
@@ -78,6 +79,8 @@ export class Session extends EventEmitter<SessionEvents> {
     deadline = new Deadline(clock(), Infinity, Infinity);
     /** The time between the client's deadline and the session's expiry on the server. */
     timeToStopMs = 0;
+    /** Identifies the session's cluster and namespace. Empty if the member didn't say. */
+    scope = "";
     /** The error that kept the session from opening, if any. */
     openError?: unknown;
     /** The calls that are waiting for the session to open. */
@@ -100,29 +103,40 @@ export class Session extends EventEmitter<SessionEvents> {
     /** Opens the session and starts sending keepalives. If opening fails, the session ends. */
     async open(): Promise<void> {
         const request = this.openRequest();
-        request.neededBy = () =>
-            [...this.#callers].reduce(
-                (first, { deadline }) => Math.min(first, deadline),
-                Infinity,
-            );
+        request.neededBy = () => this.neededBy();
         try {
             await this.#sendOpening(request);
             this.#tick();
         } catch (error) {
-            if (!(error instanceof SessionEnded)) this.openError = error;
             this.#mayExist &&= request.phase === "in-doubt";
-            this.end(messageOf(error));
+            this.failToOpen(error);
         }
     }
 
+    /** Ends the session, and fails the calls that are waiting for it to open. */
+    failToOpen(error: unknown): void {
+        if (!(error instanceof SessionEnded)) this.openError = error;
+        this.end(messageOf(error));
+    }
+
+    /** Returns the earliest deadline among the calls that are waiting for the session to open. */
+    neededBy(): number {
+        return [...this.#callers].reduce(
+            (first, { deadline }) => Math.min(first, deadline),
+            Infinity,
+        );
+    }
+
     /**
-     * Deletes the session once it has ended and its last holder has finished. Returns the request
-     * path if the deletion wasn't confirmed and needs to be retried.
+     * Once the session has ended and its last holder has finished, calls `onFinished` and deletes
+     * the session. Returns the request path if the deletion wasn't confirmed and needs to be
+     * retried.
      */
-    async deleteAfterEnd(): Promise<string | undefined> {
+    async deleteAfterEnd(onFinished?: () => void): Promise<string | undefined> {
         const forever = inBackground(Infinity);
         await this.ended.wait(forever);
         await this.context.workEnded.waitFor(() => !this.holders.size, forever);
+        onFinished?.();
         return this.#mayExist ? this.#delete() : undefined;
     }
 
@@ -283,14 +297,15 @@ export class Session extends EventEmitter<SessionEvents> {
             lastRenewal.isMeasured = false;
             await this.send(lastRenewal, FOREVER);
         }
-        const lifetime = response.json<Lifetime>();
+        const document = response.json<SessionDocument>();
+        this.scope = document.scope ?? "";
         this.deadline = new Deadline(
             lastRenewal.sentAt,
-            lifetime.keepalive_interval_ms,
-            lifetime.client_deadline_ms,
+            document.keepalive_interval_ms,
+            document.client_deadline_ms,
         );
         this.timeToStopMs =
-            parseDuration(lifetime.ttl) - lifetime.client_deadline_ms;
+            parseDuration(document.ttl) - document.client_deadline_ms;
         if (this.ended.isSet) return;
         this.context.transport.onSessionOpen(this);
         this.emit("open");

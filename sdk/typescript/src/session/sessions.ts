@@ -5,12 +5,14 @@ import { EventEmitter } from "node:events";
 import { within } from "../base/time.js";
 import type { Context } from "../transport/context.js";
 import { Request } from "../transport/request.js";
+import { SessionDirectory } from "./directory.js";
 import { Session, type Sharing } from "./session.js";
 
 /** Creates sessions on demand, and emits `created` for each one before opening it. */
 export class Sessions extends EventEmitter<{ created: [Session] }> {
     /** Every session, including those that have ended but haven't been deleted yet. */
     readonly all = new Set<Session>();
+    readonly directory?: SessionDirectory;
     /** The session used for all claims, deliveries, and reports. */
     shared?: Session;
     /** The earliest time we may open a new session after a missed deadline. */
@@ -20,6 +22,7 @@ export class Sessions extends EventEmitter<{ created: [Session] }> {
 
     constructor(readonly context: Context) {
         super();
+        this.directory = SessionDirectory.of(context);
     }
 
     /** Returns a session for a new use. The session may still be opening. */
@@ -50,9 +53,17 @@ export class Sessions extends EventEmitter<{ created: [Session] }> {
     /** Takes a session through its life cycle, from opening to deletion. */
     async #run(session: Session): Promise<void> {
         await session.open();
-        if (!session.ended.isSet) await this.#deletePredecessors(session);
+        let removeSocket;
+        if (!session.ended.isSet)
+            removeSocket = await this.directory?.register(session);
+        if (!session.ended.isSet) {
+            await Promise.all([
+                this.#deletePredecessors(session),
+                this.directory?.scanBeforeUse(session),
+            ]);
+        }
         session.openingDone.set();
-        const unconfirmed = await session.deleteAfterEnd();
+        const unconfirmed = await session.deleteAfterEnd(removeSocket);
         if (unconfirmed) this.#undeleted.push(unconfirmed);
         this.all.delete(session);
         session.deleted.set();

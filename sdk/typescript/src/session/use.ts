@@ -20,11 +20,15 @@ export class Use {
      */
     async attach(limit: Limit): Promise<Session> {
         for (;;) {
-            if (!this.session?.isAlive()) await this.backOff(limit);
+            if (!this.session?.isAlive() && !this.#mayObtain())
+                await this.backOff(limit);
             const session = this.session?.isAlive()
                 ? this.session
                 : this.bind(this.sessions.obtain(this.sharing));
-            if (!(await session.waitUntilOpen(limit)))
+            if (
+                !session.openingDone.isSet &&
+                !(await session.waitUntilOpen(limit))
+            )
                 throw session.context.transport.unavailable();
             if (session.openError) throw session.openError;
             if (session.isAlive()) return session;
@@ -37,17 +41,13 @@ export class Use {
      * overloaded if they all came back at the same time.
      */
     async backOff({ deadline, signal }: Limit): Promise<void> {
-        const { sessions, sharing } = this;
-        const { context } = sessions;
-        for (const session of sessions.all) session.endIfOverdue();
+        if (this.#mayObtain()) return;
+        const { reopenAt, context } = this.sessions;
         const halfway = (clock() + deadline) / 2;
-        await context.backoffChanged.waitFor(
-            () =>
-                clock() >= sessions.reopenAt ||
-                context.phase !== "open" ||
-                (sharing === "shared" && sessions.shared?.isAlive()),
-            { deadline: Math.min(sessions.reopenAt, halfway), signal },
-        );
+        await context.backoffChanged.waitFor(() => this.#mayObtain(), {
+            deadline: Math.min(reopenAt, halfway),
+            signal,
+        });
     }
 
     bind(session: Session): Session {
@@ -66,6 +66,16 @@ export class Use {
         session.noteUse();
         if (this.sharing === "dedicated")
             session.end("the session is no longer in use");
+    }
+
+    #mayObtain(): boolean {
+        const { sessions, sharing } = this;
+        for (const session of sessions.all) session.endIfOverdue();
+        return (
+            (sharing === "shared" && sessions.shared?.isAlive()) ||
+            clock() >= sessions.reopenAt ||
+            sessions.context.phase !== "open"
+        );
     }
 
     /** Called by the session when it ends. */

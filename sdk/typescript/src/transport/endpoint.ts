@@ -5,10 +5,8 @@ import https from "node:https";
 import { isIP, type LookupFunction } from "node:net";
 import { setImmediate } from "node:timers/promises";
 import { LONGEST_TIMER_MS } from "../base/time.js";
+import { newAgent } from "./agent.js";
 import type { HostName } from "./host-name.js";
-
-/** Members and proxies may close connections that have been idle for longer than this. */
-const IDLE_CONNECTION_MS = 50_000;
 
 /**
  * Streams and long polls tie up a connection, so they get a separate pool. That way, they never
@@ -27,25 +25,27 @@ export class Endpoint {
     isClosed = false;
     readonly #agents: Record<Pool, http.Agent>;
     readonly #module: typeof http | typeof https;
+    readonly #port: string;
     readonly #prefix: string;
 
     constructor(readonly name: HostName) {
         const { host, url, tls } = name;
         this.ip = isIP(host) ? host : "";
         this.#module = url.protocol === "https:" ? https : http;
+        this.#port = url.port;
         this.#prefix = url.pathname.replace(/\/+$/, "");
         const options = {
+            // An IP address can't be a TLS server name.
+            servername: this.ip ? "" : host,
             ...tls,
-            keepAlive: true,
-            timeout: IDLE_CONNECTION_MS,
             lookup: this.#lookUp,
             // The attempt timeout is effectively infinite, so Node only tries the fallback after
             // the first address fails, and never races the two on a slow link.
             autoSelectFamily: true,
             autoSelectFamilyAttemptTimeout: LONGEST_TIMER_MS,
         };
-        const { Agent } = this.#module;
-        this.#agents = { short: new Agent(options), long: new Agent(options) };
+        const create = () => newAgent(this.#module, options);
+        this.#agents = { short: create(), long: create() };
     }
 
     get address(): string {
@@ -82,16 +82,21 @@ export class Endpoint {
 
     open(
         pool: Pool,
-        { method, path, headers }: http.RequestOptions,
+        method: string,
+        path: string,
+        headers: Record<string, string>,
     ): http.ClientRequest {
-        return this.#module.request({
-            hostname: this.name.host,
-            port: this.name.url.port,
+        const outgoing = this.#module.request({
+            host: this.name.host,
+            port: this.#port,
             method,
             headers,
             path: this.#prefix + path,
             agent: this.#agents[pool],
         });
+        // HTTP/1.1 connections are persistent by default.
+        if (!headers.connection) outgoing.removeHeader("connection");
+        return outgoing;
     }
 
     /**

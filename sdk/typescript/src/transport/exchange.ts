@@ -1,16 +1,20 @@
 // Performs a single HTTP request. We use `node:http` because `fetch` takes about three times as
-// much CPU.
+// much CPU. The `undici` package takes less, but it doesn't work in an ESM bundle.
 
+import { on } from "node:events";
 import type http from "node:http";
 import type { Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 import { RawResponse } from "../base/raw.js";
 import { clamp, clock, LONGEST_TIMER_MS, onAbort } from "../base/time.js";
+import { applyIdleLimit } from "./agent.js";
 import type { Endpoint } from "./endpoint.js";
 import type { Pacing } from "./pacing.js";
 import type { Request } from "./request.js";
 
 const CONNECTION_CLOSED = ["ECONNRESET", "EPIPE"];
+const INTERRUPTED =
+    "the request was interrupted, so the response may be incomplete";
 
 export class Exchange {
     /** Why the client ended the exchange, if it did. */
@@ -19,9 +23,15 @@ export class Exchange {
     mayBeSent = false;
     /** Whether the whole response has been read. */
     isComplete = false;
-    readonly response: Promise<http.IncomingMessage>;
+    /** Resolves with nothing as soon as a stream opens, or else with the whole response. */
+    readonly #outcome = Promise.withResolvers<RawResponse | undefined>();
     readonly #unsubscribe: () => void;
+    /** Aborts when the stream is parked, which interrupts its reader. */
+    readonly #parking = new AbortController();
     #outgoing!: http.ClientRequest;
+    #incoming?: http.IncomingMessage;
+    #isParked = false;
+    #wasResent = false;
     #timer?: NodeJS.Timeout;
     /** When connection setup started. This is only set during the TLS handshake. */
     #handshakeSince?: number;
@@ -36,9 +46,14 @@ export class Exchange {
     ) {
         signal?.throwIfAborted();
         request.sentAt = clock();
-        this.response = this.#send().catch((error) => this.#resend(error));
+        this.#send();
         this.#startTimer();
         this.#unsubscribe = onAbort(signal, () => this.end("abort"));
+    }
+
+    /** The whole response. For a stream that a member has accepted, use `lines` instead. */
+    get response(): Promise<RawResponse | undefined> {
+        return this.#outcome.promise;
     }
 
     get hasBadCertificate(): boolean {
@@ -58,37 +73,18 @@ export class Exchange {
         return wasClosed ? clock() - this.#handshakeSince : undefined;
     }
 
-    async read(): Promise<RawResponse> {
-        const response = await this.response;
-        const chunks: Buffer[] = [];
-        await new Promise((resolve, reject) => {
-            if (response.destroyed)
-                reject(new Error("the connection closed unexpectedly"));
-            response
-                .on("data", (chunk) => chunks.push(chunk))
-                .on("end", resolve)
-                .on("error", reject);
-        });
-        if (this.endReason)
-            throw new Error(
-                "the request was interrupted, so the response may be " +
-                    "incomplete",
-            );
-        this.isComplete = true;
-        return new RawResponse(
-            response.statusCode ?? 0,
-            response.headers,
-            Buffer.concat(chunks),
-        );
-    }
-
     /**
      * Yields the lines of the response body. The timeout applies to each wait for data and is
      * suspended while the caller handles a line, so a slow caller doesn't cause a reconnect.
      */
     async *lines(): AsyncGenerator<string> {
+        const response = this.#incoming!.setEncoding("utf8");
+        // The response's own iterator can only be interrupted by closing the connection.
+        const chunks = this.request.park
+            ? chunksUntil(response, this.#parking.signal)
+            : response;
         let rest = "";
-        for await (const chunk of (await this.response).setEncoding("utf8")) {
+        for await (const chunk of chunks) {
             clearTimeout(this.#timer);
             // A line can be megabytes long, so only scan the new chunk.
             const lines: string[] = chunk.split("\n");
@@ -101,33 +97,79 @@ export class Exchange {
 
     end(endReason: "timeout" | "abort"): void {
         this.endReason ??= endReason;
-        // Don't pass an error to `destroy`. If the response is already complete, Node would emit it
-        // on a socket with no listeners and crash the process.
-        this.#outgoing.destroy();
+        this.#closeOrPark();
     }
 
     close(): void {
         clearTimeout(this.#timer);
         this.#unsubscribe();
-        if (!this.isComplete) this.#outgoing.destroy();
+        if (!this.isComplete) this.#closeOrPark();
     }
 
-    #send(): Promise<http.IncomingMessage> {
+    get #isEventStream(): boolean {
+        return Boolean(
+            this.#incoming?.headers["content-type"]?.includes("ndjson"),
+        );
+    }
+
+    #closeOrPark(): void {
+        if (this.#isParked) return;
+        // A member that hasn't responded yet may still open the stream.
+        const mayBeStreaming =
+            !this.#outgoing.destroyed &&
+            (this.#incoming ? this.#isEventStream : this.mayBeSent);
+        if (mayBeStreaming && this.request.park?.(this.#outgoing)) {
+            this.#isParked = true;
+            this.#parking.abort();
+            this.#outcome.reject(this.#parking.signal.reason);
+            this.#incoming?.resume();
+        } else {
+            // Don't pass an error to `destroy`. If the response is already complete, Node would
+            // emit it on a socket with no listeners and crash the process.
+            this.#outgoing.destroy();
+        }
+    }
+
+    #send(): void {
         const { endpoint, request, path } = this;
-        const { method, headers } = request;
-        const outgoing = endpoint.open(request.pool, { method, path, headers });
+        const { pool, method, headers, body } = request;
+        const outgoing = endpoint.open(pool, method, path, headers);
         this.#outgoing = outgoing;
-        outgoing.on("socket", (socket) => {
-            if (request.isBackground) socket.unref();
-            if (outgoing.reusedSocket) this.#onConnected();
-            else this.#timeSetup(socket);
-        });
-        return new Promise((resolve, reject) => {
-            outgoing
-                .on("response", resolve)
-                .on("error", reject)
-                .end(request.body);
-        });
+        outgoing
+            .on("socket", (socket) => {
+                if (request.isBackground) socket.unref();
+                if (outgoing.reusedSocket) this.#onConnected();
+                else this.#timeSetup(socket);
+            })
+            .on("response", (incoming) => this.#receive(incoming))
+            .on("error", (error) => {
+                // Once there's a response, it reports the errors itself.
+                if (outgoing !== this.#outgoing || this.#incoming) return;
+                if (this.#mayResend(error)) this.#resend();
+                else this.#outcome.reject(error);
+            })
+            // Node writes a string together with the headers, and Latin-1 preserves every byte.
+            .end(body?.toString("latin1"), "latin1");
+    }
+
+    #receive(incoming: http.IncomingMessage): void {
+        this.#incoming = incoming;
+        const { resolve, reject } = this.#outcome;
+        if (!this.#outgoing.reusedSocket) applyIdleLimit(incoming);
+        if (this.#isParked) return void incoming.resume();
+        if (this.request.isStream && this.#isEventStream)
+            return resolve(undefined);
+        const chunks: Buffer[] = [];
+        incoming
+            .on("data", (chunk) => chunks.push(chunk))
+            .on("error", reject)
+            .on("end", () => {
+                if (this.endReason) return reject(new Error(INTERRUPTED));
+                this.isComplete = true;
+                const body =
+                    chunks.length === 1 ? chunks[0]! : Buffer.concat(chunks);
+                resolve(new RawResponse(incoming, body));
+            });
     }
 
     #timeSetup(socket: Socket): void {
@@ -155,19 +197,26 @@ export class Exchange {
     }
 
     /**
-     * Resends the request once if it's safe to repeat and its reused connection was closed. A proxy
+     * Returns whether the request is safe to repeat and its reused connection was closed. A proxy
      * may close an idle connection just as we reuse it. That says nothing about the member's
-     * health, so we try the same member again.
+     * health, so we try the same member once more.
      */
-    #resend(error: unknown): Promise<http.IncomingMessage> {
-        if (this.request.kind === "unrepeatable") throw error;
-        const wasClosed =
+    #mayResend(error: unknown): boolean {
+        if (this.request.kind === "unrepeatable" || this.#wasResent)
+            return false;
+        if (this.endReason || this.#isParked || this.endpoint.isClosed)
+            return false;
+        return (
             this.#outgoing.reusedSocket &&
-            CONNECTION_CLOSED.includes(Object(error).code);
-        if (!wasClosed || this.endReason || this.endpoint.isClosed) throw error;
+            CONNECTION_CLOSED.includes(Object(error).code)
+        );
+    }
+
+    #resend(): void {
+        this.#wasResent = true;
         this.request.markInDoubt();
         this.endpoint.closeIdle(this.request.pool);
-        return this.#send();
+        this.#send();
     }
 
     #startTimer(ms = this.timeoutMs): void {
@@ -175,4 +224,12 @@ export class Exchange {
         this.#timer = setTimeout(() => this.end("timeout"), delayMs);
         if (this.request.isBackground) this.#timer.unref();
     }
+}
+
+async function* chunksUntil(
+    response: http.IncomingMessage,
+    signal: AbortSignal,
+): AsyncGenerator<string> {
+    const options = { signal, close: ["close"] };
+    for await (const [chunk] of on(response, "data", options)) yield chunk;
 }

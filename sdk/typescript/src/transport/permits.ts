@@ -35,7 +35,7 @@ export class Permits {
     }
 
     #release(): void {
-        const [next] = this.#queue;
+        const next = this.#queue.values().next().value;
         if (next) {
             this.#queue.delete(next);
             next.set();

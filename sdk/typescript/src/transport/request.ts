@@ -1,6 +1,7 @@
 // Defines a request and the state it accumulates across attempts.
 
 import { randomUUID } from "node:crypto";
+import type { ClientRequest } from "node:http";
 import { Unavailable } from "../base/errors.js";
 import { encode } from "../base/values.js";
 import type { Action, Kind, Phase, Result } from "./decision.js";
@@ -45,6 +46,8 @@ export class Request {
      * for reads.
      */
     logsInLocally = false;
+    /** Whether the response is read as an event stream. */
+    isStream = false;
     /** Whether this is a keepalive sent while an earlier attempt is still in flight. */
     isHedge = false;
     /** Whether to delay retries while the members are overloaded. */
@@ -57,6 +60,11 @@ export class Request {
     neededBy = () => Infinity;
     /** Where to send the next attempt, as long as `from` is still the current endpoint. */
     detour?: { from: Endpoint; next: Endpoint };
+    /**
+     * Called with a stream's connection before we close it. If this returns true, the connection
+     * stays open with its data discarded, and the callee has to close it later.
+     */
+    park?: (connection: ClientRequest) => boolean;
     /** The call's deadline. */
     deadline = Infinity;
     sentAt = 0;
@@ -78,7 +86,8 @@ export class Request {
         this.phase = parts.phase ?? "pending";
         this.onError = parts.onError;
         this.isBackground = parts.isBackground ?? false;
-        for (const [name, value] of Object.entries(headers)) {
+        for (const name of Object.keys(headers)) {
+            const value = headers[name];
             if (value !== undefined) this.headers[name.toLowerCase()] = value;
         }
         if (body !== undefined) {

@@ -14,10 +14,11 @@ export async function* follow<T>(
     context: Context,
     path: string,
     { signal }: CallOptions = {},
+    headers?: Record<string, string>,
 ): AsyncGenerator<StreamEvent<T>, void> {
     context.checkMayWait();
     const backoff = new Backoff();
-    const request = new Request("GET", path, { pollMs: SILENCE_MS });
+    const request = new Request("GET", path, { headers, pollMs: SILENCE_MS });
     while (context.mayWait()) {
         // A large snapshot arrives as `part` events followed by a final event. Reconnecting resends
         // all the parts, so we buffer them until we have the final event.

@@ -3,17 +3,22 @@
 import { hasCode, messageOf } from "../base/caught.js";
 import type { Request } from "./request.js";
 
-const openTelemetry = loadOpenTelemetry();
+type OpenTelemetry = typeof import("@opentelemetry/api");
+
+/** The API, or undefined if it isn't installed. It's a promise until we know which. */
+let openTelemetry: OpenTelemetry | undefined | Promise<unknown> =
+    loadOpenTelemetry().then((api) => (openTelemetry = api));
 
 /**
  * Sends a request, adding a span and a `traceparent` header only if the caller is already in a
  * trace.
  */
-export async function traced<T>(
+export function traced<T>(
     request: Request,
     send: () => Promise<T>,
 ): Promise<T> {
-    const otel = await openTelemetry;
+    const otel = openTelemetry;
+    if (otel instanceof Promise) return otel.then(() => traced(request, send));
     if (!otel?.trace.getActiveSpan()) return send();
     const attributes = {
         "http.request.method": request.method,

@@ -41,6 +41,8 @@ const LOCAL_LOGIN = { "grpc-metadata-quorate-local-login": "true" };
  */
 const PLACEHOLDER_TOKEN = "anonymous";
 const STREAM_TYPE = "application/x-ndjson";
+/** Heartbeats are most of what an idle client costs the cluster, so we ask for fewer of them. */
+const HEARTBEAT_INTERVAL = "10s";
 
 /** Picks an endpoint for each attempt, and owns the access token. */
 export class Transport {
@@ -95,8 +97,13 @@ export class Transport {
     ): Promise<RawResponse> {
         let exchange;
         try {
-            exchange = await this.#begin(request, timeoutMs, signal);
-            return this.#checkResponse(request, await exchange.read());
+            if (this.#hasCredentials)
+                await this.#authorize(request, timeoutMs, signal);
+            const endpoint = this.#route(request);
+            if (request.kind === "unrepeatable")
+                await endpoint.dropClosed(request.pool);
+            exchange = this.#begin(endpoint, request, timeoutMs, signal);
+            return this.#checkResponse(request, (await exchange.response)!);
         } catch (error) {
             throw this.#fail(request, exchange, error, signal);
         } finally {
@@ -112,14 +119,24 @@ export class Transport {
         request: Request,
         signal?: AbortSignal,
     ): AsyncGenerator<StreamEvent<T> | undefined> {
+        request.isStream = true;
         request.headers.accept = STREAM_TYPE;
+        request.headers["quorate-heartbeat"] = HEARTBEAT_INTERVAL;
         if (request.phase === "open") request.phase = "resuming";
         let exchange;
         try {
-            exchange = await this.#begin(request, request.pollMs, signal);
-            const { headers } = await exchange.response;
-            if (!headers["content-type"]?.includes("ndjson")) {
-                this.#checkResponse(request, await exchange.read());
+            const { pollMs } = request;
+            if (this.#hasCredentials)
+                await this.#authorize(request, pollMs, signal);
+            exchange = this.#begin(
+                this.#route(request),
+                request,
+                pollMs,
+                signal,
+            );
+            const response = await exchange.response;
+            if (response) {
+                this.#checkResponse(request, response);
                 throw new TypeError(`${request.path} is not an event stream`);
             }
             // We no longer need the detour. If the stream goes silent later, it will reconnect at
@@ -225,11 +242,15 @@ export class Transport {
         );
     }
 
-    async #begin(
+    get #hasCredentials(): boolean {
+        return Boolean(this.options.user || this.options.token);
+    }
+
+    async #authorize(
         request: Request,
         timeoutMs: number,
         signal?: AbortSignal,
-    ): Promise<Exchange> {
+    ): Promise<void> {
         if (request.logsInLocally && this.options.user) {
             // A token from a local login is read-only and only valid at that member, so we don't
             // cache it for other requests.
@@ -253,12 +274,17 @@ export class Transport {
                 ));
             if (token) request.headers.authorization = `Bearer ${token}`;
         }
+    }
+
+    #begin(
+        endpoint: Endpoint,
+        request: Request,
+        timeoutMs: number,
+        signal?: AbortSignal,
+    ): Exchange {
         const path = request.path.startsWith("/")
             ? request.path
             : `${this.options.base}/${request.path}`;
-        const endpoint = request.endpoint ?? this.#route(request);
-        if (request.kind === "unrepeatable")
-            await endpoint.dropClosed(request.pool);
         const exchange = new Exchange(
             endpoint,
             request,
@@ -283,9 +309,10 @@ export class Transport {
      * current member and never reach a third member.
      */
     #route(request: Request): Endpoint {
+        if (request.endpoint) return request.endpoint;
         const { current } = this;
         const { detour } = request;
-        let next = isStream(request) ? current : this.#nextEndpoint;
+        let next = request.isStream ? current : this.#nextEndpoint;
         if (detour?.from === current && this.endpoints.has(detour.next))
             next = detour.next;
         request.detour = { from: current, next };
@@ -443,7 +470,7 @@ export class Transport {
 
     #abortStreamsExceptAt(...kept: Endpoint[]): void {
         for (const exchange of this.#longExchanges) {
-            if (isStream(exchange.request) && !kept.includes(exchange.endpoint))
+            if (exchange.request.isStream && !kept.includes(exchange.endpoint))
                 exchange.end("abort");
         }
     }
@@ -501,10 +528,6 @@ export class Transport {
     }
 }
 
-function isStream({ headers }: Request): boolean {
-    return headers.accept === STREAM_TYPE;
-}
-
 /**
  * Sleeps for the backoff or the pacing delay, whichever is longer. The pacing delay is capped at
  * half the call's remaining time so that the retry can still succeed. During a long sleep, we call
@@ -536,7 +559,7 @@ async function probe(endpoint: Endpoint, pacing: Pacing): Promise<boolean> {
     let exchange;
     try {
         exchange = new Exchange(endpoint, request, path, ATTEMPT_MS, pacing);
-        return (await exchange.read()).status === 200;
+        return (await exchange.response)?.status === 200;
     } catch {
         return false;
     } finally {

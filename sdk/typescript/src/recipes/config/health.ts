@@ -6,39 +6,38 @@ import {
     clock,
     Condition,
     type Limit,
-    notifyIfLate,
     sleep,
     within,
 } from "../../base/time.js";
+import {
+    HealthCheck,
+    INTERVAL_MS,
+    TOLERANCE_MS,
+    UNHEALTHY,
+} from "../health.js";
 import type { Reporter } from "./reporter.js";
-
-const INTERVAL_MS = 1000;
-/**
- * How long the check may keep failing after it has passed. A single lost request mustn't trigger a
- * rollback.
- */
-const TOLERANCE_MS = 10_000;
-/**
- * How much tolerance each pass restores. If a pass restored all of it, we wouldn't notice a service
- * that fails most of the time.
- */
-const RESTORED_MS = 100;
-const UNHEALTHY = "health check failed: ";
 
 export class HealthChecks {
     readonly #stopping = new AbortController();
     readonly #changed = new Condition();
+    readonly #check: HealthCheck;
     #isInRollout = false;
     #status?: "applying" | "applied" | "failed";
-    #error: unknown;
-    #callBegan = 0;
 
     constructor(
         private readonly reporter: Reporter,
         private readonly version: number,
-        private readonly health: () => unknown,
+        health: () => unknown,
         private readonly applyTimeoutMs: number,
-    ) {}
+    ) {
+        this.#check = new HealthCheck(health, {
+            isActive: () => this.#isActive,
+            onFailure: () => {
+                if (!this.#status) this.#report("applying");
+            },
+            onUnhealthy: (cause) => this.#fail(cause),
+        });
+    }
 
     /**
      * Runs the check until it passes, which must happen by `passBy`. After that, keeps checking for
@@ -54,13 +53,9 @@ export class HealthChecks {
             limit = within(INTERVAL_MS, signal);
         }
         while (this.#isActive) {
-            this.#error = "timed out";
-            await notifyIfLate(this.#untilPass(), limit, () => this.#fail());
+            const unusedMs = await this.#check.untilPass(limit);
             let leftMs = Math.min(TOLERANCE_MS, this.applyTimeoutMs);
-            if (this.#status === "applied") {
-                const unusedMs = limit.deadline - this.#callBegan;
-                leftMs = Math.min(leftMs, unusedMs + RESTORED_MS);
-            }
+            if (this.#status === "applied") leftMs = Math.min(leftMs, unusedMs);
             this.#report("applied");
             await sleep(INTERVAL_MS, signal);
             await this.#changed.waitFor(
@@ -90,36 +85,14 @@ export class HealthChecks {
         return this.reporter.context.phase === "open" || !this.#status;
     }
 
-    async #untilPass(): Promise<void> {
-        const { signal } = this.#stopping;
-        while (this.#isActive) {
-            this.#callBegan = clock();
-            if (await this.#passes()) return;
-            if (!this.#status) this.#report("applying");
-            await sleep(INTERVAL_MS, signal);
-        }
-    }
-
-    async #passes(): Promise<boolean> {
-        const { health } = this;
-        try {
-            if ((await health()) !== false) return true;
-            this.#error = "the callback returned false";
-        } catch (error) {
-            this.#error = error;
-        }
-        return false;
-    }
-
     #report(status: "applying" | "applied"): void {
         if (!this.#isActive || status === this.#status) return;
         this.#status = status;
         this.reporter.report(this.version, status);
     }
 
-    #fail(): void {
+    #fail(cause: unknown): void {
         if (!this.#isActive) return;
-        const cause = this.#error;
         this.#status = "failed";
         this.reporter.failed(this.version, cause, UNHEALTHY);
         this.reporter.logError(

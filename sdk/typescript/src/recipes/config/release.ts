@@ -39,8 +39,9 @@ export function releaseOf(document: ConfigDocument, stale = false): Release {
 }
 
 export function withoutSecrets(release: Release): Release {
+    const secrets = new Set(release.secrets);
     const plain = Object.entries(release.values).filter(
-        ([key]) => !release.secrets.includes(key),
+        ([key]) => !secrets.has(key),
     );
     return { ...release, values: Object.fromEntries(plain) };
 }
