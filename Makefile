@@ -59,10 +59,10 @@ clean: ## Remove build output
 
 ##@ Long-running tests
 .PHONY: test-long long-clients sim sim-validated bugs faults kills overload memory soak churn age wan fuzz
-.PHONY: upgrade scenarios fleet routine macos kubernetes round-trip conformance keycloak deployments advisories
+.PHONY: upgrade scenarios crashes fleet routine macos kubernetes round-trip conformance keycloak deployments advisories
 
 # Keep this list in sync with the jobs in .github/workflows/nightly.yml.
-test-long: CAMPAIGNS = long-clients macos upgrade round-trip conformance keycloak deployments kubernetes scenarios fleet routine faults kills overload memory soak age wan fuzz sim sim-validated bugs
+test-long: CAMPAIGNS = long-clients macos upgrade round-trip conformance keycloak deployments kubernetes scenarios crashes fleet routine faults kills overload memory soak age wan fuzz sim sim-validated bugs
 test-long: ## Run this group except churn and advisories (or CAMPAIGNS="kills sim")
 	SEEDS=2000 scripts/gate.sh $(CAMPAIGNS)
 
@@ -135,6 +135,11 @@ scenarios: debug ## Run every shared SDK scenario with every SDK
 	tests/clients/run.sh --install sdk
 	tests/clients/sdk.sh each "$(TARGET_DIR)/debug/quorate"
 
+crashes: $(if $(PROGRAM),,debug) ## Kill and freeze lock holders in every SDK (PROGRAM, FAULTS=n, STREAMS=n, SEED=n)
+	tests/clients/run.sh --install sdk
+	tests/clients/sdk.sh crashes "$(or $(PROGRAM),$(TARGET_DIR)/debug/quorate)" \
+		$(FAULTS:%=--faults=%) $(STREAMS:%=--streams=%) $(SEED:%=--seed=%)
+
 fleet: debug ## Put nginx, a browser, and every SDK through bad releases and outages
 	tests/clients/run.sh --install fleet
 	tests/clients/sdk.sh full-fleet "$(TARGET_DIR)/debug/quorate"
@@ -200,9 +205,12 @@ bench: $(if $(PROGRAM),,dist-binary) ## Benchmark the dist build against etcd an
 	$(CARGO) build --locked --release -p bench
 	"$(TARGET_DIR)/release/bench" --quorate "$(or $(PROGRAM),$(TARGET_DIR)/dist/quorate)" $(ARGS)
 
-bench-sdk: $(if $(PROGRAM),,build) ## Benchmark the SDKs and their failover for bench/sdk/REPORT.md (PROGRAM, ARGS, FLEET_ARGS)
-	bench/sdk/run.sh "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)" $(ARGS)
+bench-sdk: ## Benchmark the SDKs, their crash recovery, and their failover for bench/sdk/REPORT.md (PROGRAM, ARGS, FLEET_ARGS)
+	$(CARGO) build --locked --release $(if $(PROGRAM),,--bin quorate) --example contender
+	bench/sdk/run.sh "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)" \
+		--rust-contender "$(TARGET_DIR)/release/examples/contender" $(ARGS)
 	bench/sdk/barrier.sh "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)"
+	bench/sdk/crashes.sh "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)"
 	bench/sdk/fleet.sh "$(or $(PROGRAM),$(TARGET_DIR)/release/quorate)" $(FLEET_ARGS)
 
 dist: ## Build archives, system, pip, and npm packages, an OCI image, and the chart in dist/ (PROGRAM or DIST_PROFILE)

@@ -5,7 +5,7 @@ cd "$(dirname "$0")/.."
 . scripts/sources.sh
 
 # Lower this number when you remove an exemption, and never raise it.
-allowed=90
+allowed=87
 list=scripts/lint-exemptions.txt
 
 reject() { # MESSAGE

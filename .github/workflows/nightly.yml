@@ -42,6 +42,7 @@ jobs:
           - deployments
           - kubernetes
           - scenarios
+          - crashes
           - fleet
           - routine
           - faults

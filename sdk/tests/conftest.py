@@ -4,6 +4,7 @@ import os
 import shutil
 import tempfile
 import uuid
+from pathlib import Path
 
 import pytest
 
@@ -42,6 +43,19 @@ def pytest_addoption(parser):
         action="store_true",
         help="cuts each member of the fleet off in turn, so that each follower moves",
     )
+    parser.addoption(
+        "--faults",
+        type=int,
+        default=1000,
+        help="how many times the crash campaign kills or freezes a worker",
+    )
+    parser.addoption(
+        "--streams",
+        type=int,
+        default=5000,
+        help="how many streams the crash campaign closes at the same time",
+    )
+    parser.addoption("--seed", type=int, help="for the crash campaign's choices")
 
 
 def pytest_sessionstart(session):
@@ -76,6 +90,12 @@ def pytest_generate_tests(metafunc):
             metafunc.parametrize(option, metafunc.config.getoption(option))
 
 
+def pytest_runtest_setup(item):
+    is_mixed = any("+" in name for name in item.config.option.sdk)
+    if is_mixed and item.get_closest_marker("slow"):
+        pytest.skip("too slow for a mixed run; use `make scenarios`")
+
+
 def driver_names(options):
     return sorted({name for mix in options.sdk for name in mix.split("+")})
 
@@ -97,3 +117,10 @@ def cluster(shared_cluster):
 def api(cluster):
     """Provide access to the REST API in a fresh namespace."""
     return Api(cluster, f"test-{uuid.uuid4().hex[:8]}")
+
+
+@pytest.fixture
+def short_tmp_path():
+    """Provide a directory whose path, unlike `tmp_path`, leaves room for sockets."""
+    with tempfile.TemporaryDirectory(dir="/tmp", ignore_cleanup_errors=True) as path:
+        yield Path(path)

@@ -8,6 +8,8 @@
 #     sdk.sh guides PROGRAM     runs the code of the guides with each SDK
 #     sdk.sh fleet PROGRAM      takes nginx, a browser and Python through bad releases and outages
 #     sdk.sh full-fleet PROGRAM does that with each SDK, cuts each member off, and adds canaries
+#     sdk.sh crashes PROGRAM [OPTION...]
+#                               kills and freezes lock holders in every SDK
 set -euo pipefail
 . "$(dirname "$0")/../../scripts/tools.sh"
 work=$(mktemp -d)
@@ -17,10 +19,15 @@ export QUORATE_PROGRAM
 cd "$root"
 languages=(python typescript go java rust)
 drivers=("${languages[@]}" python-threads)
+mixed=$(IFS=+ && echo "${drivers[*]}")
 
 case $1 in
 all)
-    sdk/tests/run.sh --quiet --sdk "$(IFS=+ && echo "${drivers[*]}")"
+    sdk/tests/run.sh --quiet --sdk "$mixed"
+    ;;
+crashes)
+    ulimit -n "$(ulimit -Hn)"
+    sdk/tests/run.sh crashes --quiet --numprocesses=0 --show-capture=no --sdk "$mixed" "${@:3}"
     ;;
 each)
     sdk/tests/run.sh --quiet "${drivers[@]/#/--sdk=}"

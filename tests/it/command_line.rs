@@ -7,8 +7,10 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
+use etcd_client::request::put;
+use futures::future::try_join_all;
 use serde_json::{Value, json};
-use testkit_process::http::request;
+use testkit_process::http::{claim_id, request};
 use testkit_process::{Outcome, Server, command, fresh, quorate};
 
 /// Runs the binary with the given environment variables instead of ours, and returns its stderr
@@ -113,7 +115,7 @@ async fn output_escapes_untrusted_text_but_keeps_captured_values_exact() {
         "locks/job/claims/{}.0123456789abcdef",
         session.as_str().expect("an id")
     );
-    send(&server, "PUT", &claim, json!({})).await;
+    send(&server, "PUT", &claim, json!({"meta": {HOSTILE: HOSTILE}})).await;
     let release = json!({"changes": {"motd": HOSTILE}, "message": HOSTILE});
     send(&server, "POST", "configs/shop/prod/releases", release).await;
     let report = json!({"session": session, "version": 1, "status": "failed", "error": HOSTILE});
@@ -133,6 +135,7 @@ async fn output_escapes_untrusted_text_but_keeps_captured_values_exact() {
         "config get shop/prod",
         "session list",
         "list locks",
+        "list locks job",
         "history lock job",
     ] {
         for format in ["simple", "table", "json"] {
@@ -263,6 +266,78 @@ fn lock_with_deeply_nested_meta_can_be_listed_and_broken() {
     assert!(run("list locks", "").succeeds().contains(id));
     run("unlock job", "").succeeds();
     run("unlock job", "").fails_with("not held");
+}
+
+#[tokio::test]
+async fn list_shows_the_holders_and_queue_of_every_kind_of_lock() {
+    let (_dir, data) = fresh();
+    let server = Server::start(&data, &[]);
+    let run = |line: &str| client(&server.url, line, "").succeeds();
+    assert_eq!(run("list locks a/b"), "locks, a/b, waiting 0\n");
+    send(&server, "PUT", "semaphores/a%2Fb", json!({"limit": 1})).await;
+    for (kind, claims, mut body, detail) in [
+        (
+            "locks",
+            "claims",
+            json!({"meta": {"pod": 7}}),
+            "meta (pod 7)",
+        ),
+        (
+            "rw-locks",
+            "claims",
+            json!({"mode": "exclusive"}),
+            "mode exclusive",
+        ),
+        ("semaphores", "claims", json!({}), "permits 1"),
+        (
+            "elections",
+            "candidates",
+            json!({"value": "n1"}),
+            "value n1",
+        ),
+    ] {
+        body["keep_position"] = true.into();
+        let mut tokens = Vec::new();
+        for name in ["first", "second"] {
+            let session = json!({"ttl": "10m", "name": name});
+            let session = send(&server, "POST", "sessions", session).await;
+            let id = claim_id(session["id"].as_str().expect("an id"));
+            let path = format!("{kind}/a%2Fb/{claims}/{id}");
+            tokens.push(send(&server, "PUT", &path, body.clone()).await["token"].take());
+        }
+        let text = run(&format!("list {kind} a/b"));
+        let [totals, holder, waiter] = text.lines().collect::<Vec<_>>()[..] else {
+            panic!("{text}");
+        };
+        assert!(totals.ends_with("waiting 1"), "{text}");
+        for part in [
+            "name first",
+            &format!("token {}, since 20", tokens[0]),
+            detail,
+        ] {
+            assert!(holder.contains(part), "{part}: {text}");
+        }
+        assert!(waiter.starts_with("position 1, name second"), "{text}");
+        assert!(waiter.contains(detail), "{text}");
+        assert!(run(&format!("list {kind}/a/b -w table")).contains("| position 1 | second |"));
+    }
+}
+
+#[tokio::test]
+async fn list_shows_a_queue_that_is_longer_than_a_page() {
+    let (_dir, data) = fresh();
+    let server = Server::start(&data, &[]);
+    let etcd = testkit_process::client(&server.url);
+    let claim = |number| etcd.put(put(format!("/default/locks/a/{number}"), ""));
+    for batch in 0..17 {
+        let claims = (0..59).map(|number| claim(batch * 59 + number));
+        try_join_all(claims).await.expect("the writes succeed");
+    }
+    let text = client(&server.url, "list locks a -w json", "").succeeds();
+    let lock: Value = serde_json::from_str(&text).expect("JSON");
+    assert_eq!(lock["waiting"], 1002);
+    assert_eq!(lock["queue"].as_array().map(Vec::len), Some(1002));
+    assert_eq!(lock.get("next_page_token"), None);
 }
 
 #[test]

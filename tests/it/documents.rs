@@ -103,6 +103,7 @@ const VARIABLES_OF_OTHERS: &[&str] = &[
     // The SDKs
     "QUORATE_ENDPOINTS_IN_ORDER",
     "QUORATE_PROGRAM",
+    "QUORATE_SESSION_DIR",
     // The simulation
     "QUORATE_SIM_SEED",
 ];

@@ -1,6 +1,8 @@
-//! Tests `elect` with a command or a probe, the watchdog for `lock` and `elect`, and the `history`
-//! command.
+//! Tests `elect` with a command, a probe, or a health check, the watchdog for `lock` and `elect`,
+//! and the `history` and `unlock` commands.
 
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
@@ -35,9 +37,13 @@ impl Wrapper {
         line.expect("a line or the end").expect("text")
     }
 
-    async fn probe_address(&mut self) -> String {
+    async fn error_line(&mut self) -> String {
         let mut lines = BufReader::new(self.process.stderr.as_mut().expect("a pipe")).lines();
-        let line = lines.next_line().await.expect("text").expect("a line");
+        lines.next_line().await.expect("text").expect("a line")
+    }
+
+    async fn probe_address(&mut self) -> String {
+        let line = self.error_line().await;
         line.split('/').nth(2).expect("a URL").to_owned()
     }
 
@@ -171,6 +177,152 @@ async fn lost_leadership_message_suggests_a_command_that_shows_the_cause() {
 }
 
 #[tokio::test]
+async fn unlock_removes_a_leader_only_when_asked_to() {
+    let (_dir, data) = fresh();
+    let server = Server::start(&data, &[]);
+    let fails_with = async |words, hint| {
+        let output = run(&server, words).await;
+        assert_eq!(output.status.code(), Some(7), "{output:?}");
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(error.contains(hint), "{error}");
+    };
+    fails_with("unlock --election db", "has no leader").await;
+    let mut leader = Wrapper::start(&mut quorate(&server, "elect db me --client first"));
+    leader.line().await.expect("its key");
+    fails_with("unlock db", "add --election").await;
+
+    let removal = run(&server, "unlock --election db --reason stuck").await;
+    let text = String::from_utf8_lossy(&removal.stdout);
+    assert!(text.contains("name first"), "{removal:?}");
+    assert_eq!(leader.process.wait().await.expect("an end").code(), Some(8));
+    let ended = history(&server, "election db").await;
+    assert!(
+        ended.contains("cause broken") && ended.contains("stuck"),
+        "{ended}"
+    );
+
+    let mut holder = Wrapper::start(&mut quorate(&server, "lock db"));
+    holder.line().await.expect("its key");
+    fails_with("unlock --election db", "leave out --election").await;
+}
+
+/// The cases run concurrently, because each has to use up the check's 10-second tolerance.
+#[tokio::test]
+async fn unhealthy_leader_is_replaced() {
+    let (dir, data) = fresh();
+    let server = Server::start(&data, &[]);
+    let sick = |name: &str| dir.path().join(name);
+    tokio::join!(
+        check_failing_command(&server, sick("command")),
+        check_failing_probe(&server, sick("probe")),
+        check_hung_check(&server),
+        check_slow_shutdown(&server, sick("shutdown")),
+        check_hung_shutdown(&server),
+    );
+}
+
+/// Returns a candidate whose health check fails while the file `sick` exists.
+fn checked(server: &Server, words: &str, sick: &Path) -> Command {
+    let mut command = quorate(server, &format!("elect {words} me --ttl 10m --health"));
+    command.arg(format!("! test -e {}", sick.display()));
+    command
+}
+
+async fn check_failing_command(server: &Server, sick: PathBuf) {
+    let job = [
+        "--",
+        "sh",
+        "-c",
+        "trap 'echo TERM' TERM; echo started; read line; read line",
+    ];
+    let mut command = checked(server, "command", &sick);
+    let mut leader = Wrapper::start(command.args(job).stdin(Stdio::piped()));
+    assert_eq!(leader.line().await.as_deref(), Some("started"));
+    fs::write(&sick, "").expect("a file");
+    assert_eq!(leader.line().await.as_deref(), Some("TERM"));
+    let rival = "elect command other --wait 0s -- true";
+    assert_eq!(run(server, rival).await.status.code(), Some(124));
+
+    drop(leader.process.stdin.take());
+    let output = leader.process.wait_with_output().await.expect("an end");
+    assert_eq!(output.status.code(), Some(125));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("the health check failed"));
+    assert!(run(server, rival).await.status.success());
+
+    // A supervisor restarts the candidate.
+    let mut once = checked(server, "command --wait 0s", &sick);
+    let output = once.args(job).output().await.expect("an end");
+    assert_eq!(
+        (output.status.code(), &*output.stdout),
+        (Some(125), &b""[..])
+    );
+    let mut restarted = Wrapper::start(checked(server, "command", &sick).args(job));
+    assert!(
+        restarted
+            .error_line()
+            .await
+            .contains("waiting for the health check")
+    );
+    assert!(run(server, rival).await.status.success());
+    fs::remove_file(&sick).expect("a file");
+    assert_eq!(restarted.line().await.as_deref(), Some("started"));
+}
+
+async fn check_failing_probe(server: &Server, sick: PathBuf) {
+    let mut leader = Wrapper::start(&mut checked(server, "probe --probe 127.0.0.1:0", &sick));
+    let address = leader.probe_address().await;
+    leader.line().await.expect("its key");
+    fs::write(&sick, "").expect("a file");
+    assert!(
+        run(server, "elect probe other --wait 30s -- true")
+            .await
+            .status
+            .success()
+    );
+    assert_eq!(probe(&address).await, None);
+    assert!(
+        run(server, "elect probe other --wait 0s -- true")
+            .await
+            .status
+            .success()
+    );
+    fs::remove_file(&sick).expect("a file");
+    let poller = Poller::start();
+    while probe(&address).await.is_none() {
+        poller.wait("it shall lead again").await;
+    }
+}
+
+async fn check_hung_check(server: &Server) {
+    let mut command = quorate(server, "elect hung me --ttl 10m --health");
+    command.args([r#"[ -z "$LOCK_TOKEN" ] || sleep 60"#, "--", "sleep", "60"]);
+    let output = command.output().await.expect("an end");
+    assert_eq!(output.status.code(), Some(125));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("timed out"));
+}
+
+async fn check_slow_shutdown(server: &Server, sick: PathBuf) {
+    let job = "trap 'echo TERM; sleep 12; exit 7' TERM; echo started; sleep 60 & wait";
+    let mut command = checked(server, "shutdown", &sick);
+    let mut leader = Wrapper::start(command.args(["--", "sh", "-c", job]));
+    assert_eq!(leader.line().await.as_deref(), Some("started"));
+    kill_process(leader.pid(), Signal::TERM).expect("a signal");
+    assert_eq!(leader.line().await.as_deref(), Some("TERM"));
+    fs::write(&sick, "").expect("a file");
+    assert_eq!(leader.process.wait().await.expect("an end").code(), Some(7));
+}
+
+async fn check_hung_shutdown(server: &Server) {
+    let job = "trap '' TERM; echo started; sleep 600";
+    let mut command = quorate(server, "elect stuck me --ttl 9 --health true");
+    let mut leader = Wrapper::start(command.args(["--", "sh", "-c", job]));
+    assert_eq!(leader.line().await.as_deref(), Some("started"));
+    kill_process(leader.pid(), Signal::TERM).expect("a signal");
+    let status = leader.process.wait().await.expect("an end");
+    assert_eq!(status.code(), Some(125));
+}
+
+#[tokio::test]
 async fn elect_rejects_ineffective_arguments() {
     let (_dir, data) = fresh();
     let server = Server::start(&data, &[]);
@@ -180,6 +332,9 @@ async fn elect_rejects_ineffective_arguments() {
         "elect db me --raw --ttl 5",
         "elect db --listen --probe 127.0.0.1:0",
         "elect db me --probe :0",
+        "elect db me --raw --health true",
+        "elect db --listen --health true",
+        "elect db me --health=",
     ] {
         assert_eq!(
             run(&server, words).await.status.code(),
@@ -190,7 +345,7 @@ async fn elect_rejects_ineffective_arguments() {
 }
 
 #[tokio::test]
-async fn program_exits_before_session_expires_when_wrapper_is_killed() {
+async fn program_is_stopped_when_wrapper_is_killed() {
     let (_dir, data) = fresh();
     let server = Server::start(&data, &[]);
     // When a command runs in a terminal, we can only list its descendants on Linux.
@@ -210,14 +365,14 @@ async fn program_exits_before_session_expires_when_wrapper_is_killed() {
 async fn check_kill(server: &Server, words: &str, resource: &str, terminal: Option<&str>) {
     let mut command = quorate(server, &format!("--ttl 15 {words} sh -c"));
     if let Some(path) = terminal {
-        command.stdin(std::fs::File::open(path).expect("a terminal"));
+        command.stdin(fs::File::open(path).expect("a terminal"));
     }
     let mut wrapper = Wrapper::start(command.arg(STUBBORN));
     assert_eq!(wrapper.line().await.as_deref(), Some("started"));
     assert!(history(server, resource).await.contains("current holder"));
 
     // In a terminal, the wrapper's process group also includes the program it's running.
-    let kill = if terminal.is_some() || std::fs::File::open("/dev/tty").is_ok() {
+    let kill = if terminal.is_some() || fs::File::open("/dev/tty").is_ok() {
         kill_process
     } else {
         kill_process_group
@@ -225,10 +380,14 @@ async fn check_kill(server: &Server, words: &str, resource: &str, terminal: Opti
     kill(wrapper.pid(), Signal::KILL).expect("a signal");
     assert_eq!(wrapper.line().await.as_deref(), Some("TERM"), "{words}");
     assert_eq!(wrapper.line().await, None, "{words}");
-    assert!(history(server, resource).await.contains("current holder"));
 
     assert!(run(server, &format!("{words} true")).await.status.success());
-    assert!(history(server, resource).await.contains("cause expired"));
+    let cause = if cfg!(target_os = "linux") {
+        "cause abandoned"
+    } else {
+        "cause expired"
+    };
+    assert!(history(server, resource).await.contains(cause));
 }
 
 #[cfg(target_os = "linux")]
@@ -266,7 +425,7 @@ async fn watchdog_in_a_terminal_ignores_signals_and_kills_the_orphaned_process()
     let (_dir, data) = fresh();
     let server = Server::start(&data, &[]);
     let mut command = quorate(&server, "elect db me -- sh -c");
-    command.stdin(std::fs::File::open("/dev/ptmx").expect("a terminal"));
+    command.stdin(fs::File::open("/dev/ptmx").expect("a terminal"));
     let script = format!("echo $$; echo $PPID; {STUBBORN}");
     let mut wrapper = Wrapper::start(command.arg(script));
     let shell = wrapper.line().await.expect("a process id");
@@ -285,7 +444,7 @@ async fn watchdog_in_a_terminal_ignores_signals_and_kills_the_orphaned_process()
     kill_process(wrapper.pid(), Signal::TERM).expect("a signal");
     assert_eq!(wrapper.line().await.as_deref(), Some("TERM"));
     let poller = Poller::start();
-    while std::path::Path::new("/proc").join(&shell).exists() {
+    while Path::new("/proc").join(&shell).exists() {
         poller.wait("the shell shall end").await;
     }
     kill_process(wrapper.pid(), Signal::KILL).expect("a signal");

@@ -10,7 +10,9 @@ use serde_json::{Value, json};
 use testkit_process::{Outcome, Server, fresh, quorate};
 
 /// Passes each connection on a loopback port to `serve`, and returns the port's address.
-fn listen(serve: impl Fn(TcpStream) -> io::Result<()> + Clone + Send + 'static) -> String {
+pub(crate) fn listen(
+    serve: impl Fn(TcpStream) -> io::Result<()> + Clone + Send + 'static,
+) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("an address").to_string();
     thread::spawn(move || {
@@ -110,6 +112,22 @@ fn etcdctl_rejects_a_path_prefix_and_a_bare_host() {
             .args(["get", "k", "--endpoints", endpoint])
             .fails_with(&format!("invalid endpoint {endpoint:?}"));
     }
+}
+
+#[test]
+fn endpoints_are_tried_in_order_when_the_variable_says_so() {
+    let (dir, _data) = fresh();
+    let member = |detail| member_responding(409, &json!({"code": "a", "detail": detail}));
+    let endpoints = ["first", "second", "third"].map(member).join(",");
+    let run = |value| {
+        let mut command = quorate(dir.path(), &format!("list --endpoints={endpoints}"));
+        command.env("QUORATE_ENDPOINTS_IN_ORDER", value);
+        command
+    };
+    for _ in 0..8 {
+        run("true").fails_with("first");
+    }
+    run("yes").fails_with("must be true or false");
 }
 
 #[test]

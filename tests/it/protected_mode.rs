@@ -169,8 +169,12 @@ async fn auth_disable_checks_every_member_and_closes_streams_on_any_that_it_miss
     cluster.members[2].freeze();
     run("auth disable --user root:pw --command-timeout 30s").succeeds();
     cluster.members[2].thaw();
-    let is_closed =
-        async || (status(&urls[2], REMOTE, "GET", "/v1/locks").await == 403).then_some(());
+    // When the member catches up, it closes its remote connections, possibly including this one.
+    let is_closed = async || {
+        let header = format!("X-Forwarded-For: {REMOTE}\r\n");
+        let response = exchange(&urls[2], "GET", "/v1/locks", &header, "").await;
+        (response.ok()?.get(9..12)? == "403").then_some(())
+    };
     cluster.until("protected mode", is_closed).await;
     let create = RequestUnion::CreateRequest(WatchCreateRequest {
         key: "a".into(),

@@ -1,6 +1,8 @@
 //! Tests how signals, terminals, and deadlines affect a program that runs under `lock`, `elect`, or
 //! `config exec`.
 
+mod killed;
+
 use std::fs::File;
 use std::io::{Read, Write};
 use std::os::unix::process::{CommandExt, ExitStatusExt};

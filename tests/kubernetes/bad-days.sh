@@ -1,8 +1,10 @@
 # Defines the cases in which an upgrade, a rollback, or a rendered manifest could lose the keys or
-# the quorum. checks.sh sources this file and runs each case in its own namespace.
+# the quorum, and one in which a client crashes. checks.sh sources this file and runs each case in
+# its own namespace.
 # shellcheck shell=bash
 : "${work:?}" "${logs:?}"
-bad_days=(generated_keys lost_secrets rendered_manifests no_quorum member_down scale_down ipv6_only)
+bad_days=(generated_keys lost_secrets rendered_manifests no_quorum member_down scale_down
+    container_restart ipv6_only)
 
 run_bad_days() { # [CASE...]
     local name namespace values=$work/small-values.yaml
@@ -298,6 +300,51 @@ scale_down() {
     rm "$work/held"
     wait "$holder" || fail "the holder lost its lock"
     passed "scaling down and restarting happen one at a time, and a holder keeps its lock"
+}
+
+# Follows docs/recipes/crashes.md. The session would outlast every wait in this test.
+container_restart() {
+    local token container
+    start 1
+    token=$(admin token create holder --namespace default 2>/dev/null)
+    kubectl create --filename - >/dev/null <<END
+apiVersion: v1
+kind: Pod
+metadata: { name: holder }
+spec:
+  enableServiceLinks: false
+  securityContext: { runAsNonRoot: true, runAsUser: 10001 }
+  containers:
+    - name: holder
+      image: localhost/pause:1
+      command: [/holder, -ttl=1h, job]
+      env:
+        - { name: QUORATE, value: "https://quorate.$namespace.svc.cluster.local:2379" }
+        - { name: QUORATE_CA_FILE, value: /tls/ca.crt }
+        - { name: QUORATE_TOKEN, value: "$token" }
+        - { name: QUORATE_SESSION_DIR, value: /run/quorate }
+      volumeMounts:
+        - { name: sessions, mountPath: /run/quorate }
+        - { name: tls, mountPath: /tls }
+        - { name: program, mountPath: /holder }
+  volumes:
+    - { name: sessions, emptyDir: {} }
+    - { name: tls, secret: { secretName: quorate-tls, items: [{ key: ca.crt, path: ca.crt }] } }
+    - { name: program, hostPath: { path: $work/holder } }
+END
+    eventually has_container_holding
+    container=$(holder_container)
+    kill -KILL "$(grep --files-with-matches --no-messages "$container" /proc/[0-9]*/cgroup | cut -d/ -f3)"
+    eventually has_container_holding "$container"
+    [[ $(admin history lock job) == *abandoned* ]] || fail "the history has no abandoned hold"
+    kubectl delete pod/holder >/dev/null
+    passed "a restarted container takes its lock over from the one that was killed"
+}
+
+holder_container() { field pod/holder '{.status.containerStatuses[0].containerID}' | cut -d/ -f3; }
+
+has_container_holding() { # [CONTAINER TO IGNORE]
+    [ "$(holder_container)" != "${1:-}" ] && kubectl logs holder | grep --line-regexp held
 }
 
 ipv6_only() {

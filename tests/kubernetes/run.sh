@@ -76,6 +76,7 @@ END
 
 write_image
 write_pause_image
+CGO_ENABLED=0 go build -C bench/sdk/go/holder -buildvcs=false -o "$work/holder"
 export work logs binary version
 unshare --mount --net --pid --fork --kill-child --mount-proc tests/kubernetes/cluster.sh "$@" <&0 &
 cluster=$!

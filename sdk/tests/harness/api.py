@@ -27,7 +27,7 @@ class Api:
     """Sends requests to running members, resolving relative paths in the namespace."""
 
     def __init__(self, cluster, namespace):
-        self._cluster = cluster
+        self.cluster = cluster
         self.namespace = namespace
         self.token = None
 
@@ -53,7 +53,7 @@ class Api:
             headers["authorization"] = f"Bearer {self.token}"
 
         def ask_members():
-            for member in self._cluster.running():
+            for member in self.cluster.running():
                 status, text = member.fetch(method, path, body, headers)
                 if status and status < 500 and status != 429:
                     return status, json.loads(text or "{}")

@@ -3,9 +3,11 @@
 import base64
 import itertools
 import json
+import signal
 import threading
 import time
 from collections import defaultdict
+from contextlib import contextmanager
 from subprocess import PIPE
 
 from quorate_harness import TIMEOUT, eventually
@@ -65,17 +67,21 @@ class Call:
     def unread(self, *kinds):
         return [event for event in self._events if event["is"] in kinds]
 
-    def expect(self, kind, within=TIMEOUT, **fields):
-        """Return the next event of the given kind, asserting that its fields match."""
+    def outcome(self, kind, within=TIMEOUT):
+        """Return the next event of the given kind, or else the call's error."""
 
         def arrived():
             self._driver.process.assert_running()
             return self.unread(kind) or self.unread("error")
 
-        what = f"{kind!r} of call {self.id} ({self._driver.sdk})"
-        event = eventually(arrived, what, within)[0]
+        event = eventually(arrived, self._describe(kind), within)[0]
         self._events.remove(event)
-        assert event["is"] == kind, f"expected {what}, but got {event}"
+        return event
+
+    def expect(self, kind, within=TIMEOUT, **fields):
+        """Return the next event of the given kind, asserting that its fields match."""
+        event = self.outcome(kind, within)
+        assert event["is"] == kind, f"expected {self._describe(kind)}, but got {event}"
         assert {name: event.get(name) for name in fields} == fields, event
         return event
 
@@ -102,6 +108,9 @@ class Call:
 
     def release(self):
         self.do("release").expect("released")
+
+    def _describe(self, kind):
+        return f"{kind!r} of call {self.id} ({self._driver.sdk})"
 
 
 class Client:
@@ -160,6 +169,18 @@ class Client:
     def signal(self, number):
         self.is_reusable = False
         self.driver.process.send_signal(number)
+
+    def kill(self):
+        self.signal(signal.SIGKILL)
+        self.driver.process.wait()
+
+    @contextmanager
+    def frozen(self):
+        self.driver.process.send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self.driver.process.send_signal(signal.SIGCONT)
 
     def log(self):
         return self.driver.process.log.read_bytes()[self._log_start :].decode()

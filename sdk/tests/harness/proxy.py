@@ -20,12 +20,15 @@ from quorate_harness import TIMEOUT, Member, eventually
 SESSION_STREAM = "sessions/.*/events"
 _HEARTBEAT_CHUNK = b"1\r\n\n\r\n"
 _HEARTBEAT_SECONDS = 0.25
+_HOLD_POLL_SECONDS = 0.01
+_MALFORMED_CHUNK = b"5\r\noops\n\r\n"
 
 
 class Action(Enum):
     FAIL = auto()  # Return an error without forwarding.
     DROP_REQUEST = auto()  # Disconnect without forwarding.
     DROP_RESPONSE = auto()  # Disconnect after the member executes the request.
+    HOLD_RESPONSE = auto()  # Forward, but withhold the response until `Fault.end`.
     DELAY = auto()  # Like FAIL, but forward the request at `Fault.end`.
     HANG = auto()  # Neither forward nor respond.
     SLOW = auto()  # Forward after `Fault.seconds`.
@@ -69,7 +72,7 @@ class Fault:
         return eventually(lambda: self.hits, f"a request like {self.pattern!r}")[0]
 
     def end(self):
-        """Stop matching requests, and deliver any that were delayed."""
+        """Stop matching requests, and deliver anything that was delayed or withheld."""
         self.times = 0
         if self.action is not Action.DELAY:
             return
@@ -123,6 +126,7 @@ class Proxy:
         self.requests = []
         self.accepted = []  # The member for each connection.
         self.peak_connections = 0
+        self.stripped_headers = set()  # Lowercase names that members won't see.
         self._prefix = prefix
         self._faults = [
             Fault(
@@ -185,6 +189,10 @@ class Proxy:
         """Close the member's side of every connection without the clients noticing."""
         self._for_each_connection(_Connection.sever)
 
+    def garble(self):
+        """Add a line that isn't JSON to every session stream."""
+        self._for_each_connection(_Connection.garble)
+
     @contextmanager
     def isolated_member(self):
         """Simulate a load balancer moving the client to a partitioned member.
@@ -242,6 +250,8 @@ class Proxy:
         action = fault and fault.action
         print(f"proxy {request.member.name}: {request.line}", action or "")
         request.line = request.line.replace(self._prefix, "", 1)
+        for name in self.stripped_headers:
+            request.headers.pop(name, None)
         if action in (Action.FAIL, Action.DELAY):
             connection.respond(fault.response())
         elif action is Action.DROP_REQUEST:
@@ -250,6 +260,7 @@ class Proxy:
             if action is Action.SLOW:
                 await asyncio.sleep(fault.seconds)
             connection.drops_response = action is Action.DROP_RESPONSE
+            connection.held_by = fault if action is Action.HOLD_RESPONSE else None
             await connection.forward(request)
 
 
@@ -258,6 +269,7 @@ class _Connection:
 
     def __init__(self, member, reader, writer):
         self.drops_response = False
+        self.held_by = None  # The fault that's withholding the response, if any.
         self._member = member
         self._reader = reader
         self._writer = writer
@@ -300,19 +312,23 @@ class _Connection:
 
     def isolate(self):
         self.sever()
-        request = self._request
-        if (
-            request
-            and request.status == 200
-            and re.search(SESSION_STREAM, request.line)
-        ):
+        if self._is_session_stream():
             self._heartbeats = asyncio.create_task(self._send_heartbeats())
+
+    def garble(self):
+        if self._is_session_stream():
+            self._writer.write(_MALFORMED_CHUNK)
 
     def close(self):
         self.sever()
         self._writer.close()
         if self._request:
             self._request.is_open = False
+
+    def _is_session_stream(self):
+        request = self._request
+        is_accepted = request and request.status == 200
+        return is_accepted and re.search(SESSION_STREAM, request.line)
 
     async def _send_heartbeats(self):
         await self._copying
@@ -323,6 +339,9 @@ class _Connection:
     async def _copy(self, responses):
         with suppress(OSError):
             while (data := await responses.read(65536)) and not self.drops_response:
-                self.respond(data)
+                while self.held_by and self.held_by.times:
+                    await asyncio.sleep(_HOLD_POLL_SECONDS)
+                if not self._writer.is_closing():
+                    self.respond(data)
         if not self._is_severed:
             self.close()

@@ -101,8 +101,25 @@ def connect(programs, pool, cluster, api, new_proxy):
 
 
 @pytest.fixture
-def each_sdk(programs, connect, new_proxy):
-    """Run `scenario(client, proxy)` on all drivers at once, so their waits overlap.
+def each_program(programs):
+    """Run `scenario(program)` on all drivers at once, so their waits overlap, and
+    return the results.
+    """
+
+    def run(scenario):
+        with ThreadPoolExecutor(len(programs)) as threads:
+            futures = {each.name: threads.submit(scenario, each) for each in programs}
+        if failed := [name for name in futures if futures[name].exception()]:
+            errors = [futures[name].exception() for name in failed]
+            raise ExceptionGroup(f"failed with {', '.join(failed)}", errors)
+        return [future.result() for future in futures.values()]
+
+    return run
+
+
+@pytest.fixture
+def each_sdk(programs, each_program, connect, new_proxy):
+    """Like `each_program`, but run `scenario(client, proxy)`.
 
     Each client gets its own proxy. The options are the same as for `connect`.
     """
@@ -111,12 +128,8 @@ def each_sdk(programs, connect, new_proxy):
         runs = {}
         for program in programs:
             proxy = new_proxy()
-            runs[program.name] = connect(program.name, proxy, program, **options), proxy
-        with ThreadPoolExecutor(len(runs)) as threads:
-            futures = {name: threads.submit(scenario, *runs[name]) for name in runs}
-        if failed := [name for name in runs if futures[name].exception()]:
-            errors = [futures[name].exception() for name in failed]
-            raise ExceptionGroup(f"failed with {', '.join(failed)}", errors)
+            runs[program] = connect(program.name, proxy, program, **options), proxy
+        return each_program(lambda program: scenario(*runs[program]))
 
     return run
 

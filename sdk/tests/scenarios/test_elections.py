@@ -1,4 +1,4 @@
-"""Tests elections and groups."""
+"""Tests elections."""
 
 
 def test_all_clients_observe_same_leader(connect, api):
@@ -27,32 +27,3 @@ def test_run_campaigns_again_after_losing_leadership(connect, api):
     api.end_sessions()
     campaign.expect("deposed")
     assert campaign.expect("leading")["token"] > first["token"]
-
-
-def test_group_lists_joined_members(connect, api):
-    a, b = map(connect, "ab")
-    a.pin_session()
-    membership = a.do("join", name="api", value="one")
-    membership.expect("joined")
-    b.do("join", name="api", value="two").expect("joined")
-    members = b.do("members", name="api").expect("members")
-    assert sorted(members["values"]) == ["one", "two"]
-    membership.release()
-    api.expect("groups/api", {"size": 1})
-    a.do("members", name="api").expect("members", values=["two"])
-    b.close()
-    api.expect("groups/api", {"size": 0})
-
-
-def test_removed_group_member_rejoins(each_sdk, api):
-    def scenario(client, proxy):
-        group = f"groups/{client.driver.sdk}"
-        pin = client.pin_session()
-        client.do("join", name=client.driver.sdk, value="one").expect("joined")
-        for collection in ("sessions", f"{group}/members"):
-            session = api.get(group)["members"][0]["session"]
-            api.request("DELETE", f"{collection}/{session}")
-            api.expect(group, {"size": 1, "members.0.value": "one"})
-        pin.check()
-
-    each_sdk(scenario, ttl=None)

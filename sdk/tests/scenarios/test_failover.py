@@ -4,7 +4,7 @@ import pytest
 from quorate_harness import eventually
 
 from harness.driver import data
-from harness.proxy import Action
+from harness.proxy import SESSION_STREAM, Action
 
 
 def test_all_waiting_calls_fail_over_from_paused_member(connect, api, proxy):
@@ -43,6 +43,31 @@ def test_all_waiting_calls_fail_over_from_paused_member(connect, api, proxy):
     watch.expect("change", data=data("new"))
     # If the client lost its session, its old claim has to expire first.
     waiter.held()
+
+
+def test_every_stream_asks_for_slow_heartbeats(each_sdk, api):
+    api.publish({"size": 1})
+    api.hold("x")
+
+    def scenario(client, proxy):
+        client.config().expect("ready")
+        client.do("lock", name="x")
+        client.do("kv_watch", prefix=f"/{api.namespace}/keys/")
+        client.do("observe", name="e")
+        client.do("observe_group", name="g")
+        client.do("events", path="elections/raw/events")
+        for stream in (
+            "configs/.*/events",
+            SESSION_STREAM,
+            "/watch",
+            "elections/e/events",
+            "groups/g/events",
+            "elections/raw/events",
+        ):
+            headers = proxy.await_success(stream).headers
+            assert headers.get("quorate-heartbeat") == "10s", stream
+
+    each_sdk(scenario)
 
 
 def test_client_fails_over_on_http_500(connect, proxy):

@@ -11,8 +11,9 @@ import pytest
 from harness.holding import hold_with_stream, session_of
 from harness.proxy import SESSION_STREAM, Action
 
-# Longer than both the default keepalive interval and the stream's heartbeat interval.
-IDLE_SECONDS = 12
+# Longer than both the default keepalive interval and a stream's idle timeout, so only
+# heartbeats can keep the configuration's stream from reconnecting.
+IDLE_SECONDS = 17
 TRIES = 5
 
 

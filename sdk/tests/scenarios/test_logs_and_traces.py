@@ -18,7 +18,8 @@ def test_long_wait_on_same_process_holder_is_logged(each_sdk):
         name = f"nested-{client.driver.sdk}"
         client.hold(name)
         client.do("lock", name=name)
-        client.await_log("waiting", name, "this process")
+        client.await_log("still waiting for lock", name, "it is held in this process")
+        assert "reentrant" not in client.log()
 
     each_sdk(scenario, ttl=15)
 

@@ -18,18 +18,16 @@ from harness.relay import Relay
 # election but too short to wait for the partitioned member's request timeout.
 TTL = 15
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def programs(pytestconfig):
-    names = pytestconfig.option.sdk
-    if any("+" in name for name in names):
-        pytest.skip("too slow for a mixed run; use `make scenarios`")
-    return [Program("drivers", name) for name in names]
+    return [Program("drivers", name) for name in pytestconfig.option.sdk]
 
 
 @pytest.fixture
-def cluster(programs, tmp_path):
-    """Depends on `programs` so that a skipped run doesn't start any members."""
+def cluster(tmp_path):
     with ProductionCluster(tmp_path / "members") as cluster:
         cluster.start()
         yield cluster

@@ -2,12 +2,41 @@
 
 import json
 import signal
+import time
 
 from quorate_harness import eventually
 
 from harness.driver import data
+from harness.proxy import Action
 
 EACH_SECOND = "* * * * * *"
+TAKE = "POST .*/queues/.*/claims$"
+
+
+def fill(api, queue, count):
+    """Send `count` messages, and return their sorted `data` fields."""
+    for number in range(count):
+        api.send(queue, str(number))
+    return sorted(data(str(number)) for number in range(count))
+
+
+def waits(take):
+    return json.loads(take.body).get("wait") is not None
+
+
+def count_takes(requests):
+    """Count takes rather than attempts, since a stall can cause a retry."""
+    return len({request.headers["idempotency-key"] for request in requests})
+
+
+def await_concurrent_takes(proxy):
+    eventually(lambda: count_takes(proxy.pending(TAKE)) > 1, "several takes in flight")
+
+
+def assert_handled_once(sent, *workers):
+    handled = [event for worker in workers for event in worker.unread("message")]
+    assert sorted(event["data"] for event in handled) == sent
+    assert {event["attempt"] for event in handled} == {1}
 
 
 def test_failed_message_is_redelivered(connect, api):
@@ -30,8 +59,7 @@ def test_message_is_redelivered_after_worker_is_killed(connect, api):
 
 
 def test_worker_count_limits_concurrent_handlers(connect, api):
-    for number in range(5):
-        api.send("jobs", str(number))
+    fill(api, "jobs", 5)
     worker = connect().work("jobs", "gate", workers=3)
     for _ in range(3):
         worker.expect("message")
@@ -39,6 +67,83 @@ def test_worker_count_limits_concurrent_handlers(connect, api):
     assert not worker.unread("message")
     worker.do("finish")
     api.expect("queues/jobs", {"messages": 0})
+
+
+def test_backlog_gets_concurrent_takes_up_to_free_handlers(each_sdk, api):
+    def scenario(client, proxy):
+        name = client.driver.sdk
+        sent = fill(api, name, 12)
+        withheld = proxy.outage(Action.HOLD_RESPONSE, TAKE, skip=2)
+        worker = client.work(name, "gate", workers=6, max_attempts=7)
+        await_concurrent_takes(proxy)
+        assert count_takes(filter(waits, proxy.pending(TAKE))) <= 1
+        withheld.end()
+        eventually(lambda: len(worker.unread("message")) >= 6, "six busy handlers")
+        api.expect(f"queues/{name}", {"in_flight": 6})
+        assert count_takes(proxy.matching(TAKE)) == 6
+
+        worker.do("finish")
+        api.expect(f"queues/{name}", {"messages": 0})
+        worker.do("stop").expect("stopped")
+        assert_handled_once(sent, worker)
+        for take in proxy.matching(TAKE):
+            assert json.loads(take.body)["max_attempts"] == 7
+
+    each_sdk(scenario)
+
+
+def test_worker_keeps_one_take_open_after_backlog(each_sdk, api):
+    def scenario(client, proxy):
+        name = client.driver.sdk
+        fill(api, name, 8)
+        worker = client.work(name, workers=16)
+        api.expect(f"queues/{name}", {"messages": 0})
+
+        def is_idle():
+            since = len(proxy.requests)
+            time.sleep(0.5)
+            is_quiet = not proxy.matching(TAKE, since)
+            return is_quiet and list(map(waits, proxy.pending(TAKE))) == [True]
+
+        eventually(is_idle, "a single take, which waits")
+        api.send(name, "later")
+        worker.skip_to("message", data=data("later"))
+        eventually(is_idle, "a single take, which waits")
+
+    each_sdk(scenario)
+
+
+def test_stop_during_backlog_returns_every_undelivered_message(each_sdk, api):
+    def scenario(client, proxy):
+        name = client.driver.sdk
+        pin = client.pin_session()
+        sent = fill(api, name, 10)
+        withheld = proxy.outage(Action.HOLD_RESPONSE, TAKE, skip=3)
+        worker = client.work(name, workers=8)
+        await_concurrent_takes(proxy)
+        eventually(lambda: api.get(f"queues/{name}")["in_flight"] > 1, "deliveries")
+        eventually(lambda: any(map(waits, withheld.hits)), "a take that waits")
+        stop = worker.do("stop")
+        eventually(
+            lambda: not any(map(waits, proxy.pending(TAKE))), "the end of the wait"
+        )
+        withheld.end()
+        stop.expect("stopped")
+        assert len(worker.unread("message")) <= 3
+        # The next keepalive would also return the messages, but it's 100 s away.
+        eventually(
+            lambda: api.get(f"queues/{name}")["in_flight"] == 0,
+            "the return of the messages",
+            within=30,
+        )
+
+        successor = client.work(name, workers=8)
+        api.expect(f"queues/{name}", {"messages": 0})
+        successor.do("stop").expect("stopped")
+        assert_handled_once(sent, worker, successor)
+        pin.check()
+
+    each_sdk(scenario)
 
 
 def test_message_is_dead_lettered_after_max_attempts(connect, api):

@@ -36,6 +36,7 @@ mod issuers;
 mod leases;
 mod lock_contention;
 mod logins;
+mod losses;
 mod maintenance;
 mod membership;
 mod overload;

@@ -1,6 +1,8 @@
 //! Tests the errors that only occur in multi-member clusters. These errors must use etcd's codes
 //! and messages.
 
+use std::time::{Duration, Instant};
+
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::watch_client::WatchClient;
 use proto::etcdserverpb::watch_request::RequestUnion;
@@ -151,8 +153,14 @@ async fn write_has_unknown_outcome_if_member_needs_snapshot_after_failover() {
         let others: Vec<usize> = (0..3).filter(|member| *member != old).collect();
         let next = cluster.leader_among(&others).await;
         let mut majority = KvClient::new(cluster.channel(next));
-        for _ in 0..200 {
+        let began = Instant::now();
+        for written in 1..=200 {
             majority.put(put("kept")).await.expect("a write");
+            // The later writes only give the new leader time to purge its log. On a slow machine,
+            // they would outlast the old leader's request.
+            if written >= 30 && began.elapsed() > Duration::from_secs(2) {
+                break;
+            }
         }
         cluster.network.heal();
     };

@@ -98,6 +98,29 @@ export const checks = {
     assert.deepEqual(await audit(page), []);
   },
 
+  "the overview lists recent losses and links to their history": async (
+    page,
+    space,
+  ) => {
+    const holder = await space.session("<b>billing-7</b>");
+    for (const lock of ["order-1", "order-2", "released"])
+      await space.claim(lock, holder);
+    await space.send("DELETE", `/locks/released/claims/${claimId(holder)}`);
+    await space.send("DELETE", `/sessions/${holder}?lost=true`);
+    await space.open(page, "overview");
+    const losses = page
+      .getByRole("table", { name: "Recently lost locks" })
+      .getByRole("row", { name: /<b>billing-7<\/b>.*abandoned/ });
+    await losses.first().waitFor();
+    assert.deepEqual(await losses.getByRole("link").allTextContents(), [
+      "order-2",
+      "order-1",
+    ]);
+    assert.deepEqual(await audit(page), []);
+    await losses.getByRole("link", { name: "order-1" }).click();
+    await hold(page, /billing-7.*abandoned/).waitFor();
+  },
+
   "a leader is removed": async (page, space) => {
     const [leader, next] = [
       await space.session("search-1"),

@@ -28,6 +28,7 @@ pub(crate) enum Event {
 pub(crate) struct Events {
     client: Client,
     path: String,
+    withdraws_queued: bool,
     last_id: Option<String>,
     connection: Option<Connection>,
 }
@@ -44,6 +45,7 @@ impl Events {
         Self {
             client: client.clone(),
             path: format!("{path}/events"),
+            withdraws_queued: false,
             last_id: None,
             connection: None,
         }
@@ -51,6 +53,12 @@ impl Events {
 
     pub(crate) fn with_query(mut self, query: &str) -> Self {
         self.path = format!("{}?{query}", self.path);
+        self
+    }
+
+    /// Asks members to withdraw a session's queued claims whenever a connection breaks.
+    pub(super) const fn withdrawing_queued(mut self) -> Self {
+        self.withdraws_queued = true;
         self
     }
 
@@ -77,6 +85,9 @@ impl Events {
         let mut request = Request::get(&self.path).header("accept", "application/x-ndjson");
         if let Some(id) = &self.last_id {
             request = request.header("last-event-id", id);
+        }
+        if self.withdraws_queued {
+            request = request.header("quorate-on-close", "withdraw-queued");
         }
         let not_found = match timeout(TIMEOUT, client.connect(&request)).await {
             Ok(Some(incoming)) if incoming.status == 200 => {

@@ -126,6 +126,16 @@ impl Session {
         }
     }
 
+    /// Reads an extra session stream from an arbitrary member, and never returns. Dropping the
+    /// future looks like a crash to that member, which may not know about a recent grant.
+    pub(crate) async fn listen_elsewhere(&self) -> ! {
+        let client = self.client().elsewhere();
+        let mut events = Events::new(&client, &self.shared.path).withdrawing_queued();
+        loop {
+            events.next().await;
+        }
+    }
+
     /// Returns whether a keepalive may still be on its way to the leader.
     pub(crate) fn has_unconfirmed_keepalive(&self) -> bool {
         self.shared.state.borrow().unconfirmed > 0
@@ -242,7 +252,7 @@ impl Shared {
     }
 
     async fn follow(self) {
-        let mut events = Events::new(&self.client, &self.path);
+        let mut events = Events::new(&self.client, &self.path).withdrawing_queued();
         loop {
             match events.next().await {
                 Event::Named(name, _) if name == "ended" => break self.check_all_lost(),

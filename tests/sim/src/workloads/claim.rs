@@ -4,6 +4,9 @@
 //! which happens no later than its deadline. For conflicting claims, these intervals must never
 //! overlap, even within one session, and the fencing tokens must increase. In addition, a claim
 //! must not be reported as lost while it still exists, and a rejected claim must not persist.
+//!
+//! Waiters' streams break at random and at the moment of the grant. That may cost a waiter its
+//! place, but never its lock.
 
 use std::time::Duration;
 
@@ -41,7 +44,7 @@ pub(super) async fn acquire(
         loop {
             let claim = session.claim(resource);
             let time_limit = client.time_to_disconnect(10, 300).unwrap_or(Duration::MAX);
-            let attempt = Box::pin(wait_for_grant(context, client, &claim, body));
+            let attempt = Box::pin(wait_for_grant(context, session, &claim, body));
             let outcome = timeout(time_limit, attempt).await;
             match outcome {
                 Ok(Some(document)) => {
@@ -66,10 +69,11 @@ pub(super) async fn acquire(
 /// lost.
 async fn wait_for_grant(
     context: &Context,
-    client: &Client,
+    session: &Session,
     claim: &Claim,
     body: &Value,
 ) -> Option<Value> {
+    let client = session.client();
     let is_copied = Instant::now() < context.until && client.rng().once_in(8);
     if is_copied {
         send_late_copy(context, client, claim, body);
@@ -88,11 +92,16 @@ async fn wait_for_grant(
     if response.status != 202 {
         return Some(response.body);
     }
+    let disconnects = Instant::now() < context.until && client.rng().once_in(2);
     let is_lost = tokio::select! {
         biased;
         () = claim.lost() => true,
         () = claim.granted() => false,
+        never = Box::pin(session.listen_elsewhere()), if disconnects => never,
     };
+    if is_lost {
+        context.reach("lost places");
+    }
     // The event alone would be enough, but the checks need a revision at which the claim is held.
     let now = read(client, claim).await?;
     if now["create_revision"] != response.body["create_revision"] {
