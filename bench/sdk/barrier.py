@@ -1,4 +1,4 @@
-"""Compare two rounds of the Go SDK's barrier with etcd's double barrier."""
+"""Compare how soon a large barrier opens with the Go SDK and with etcd's client."""
 
 import argparse
 import subprocess
@@ -11,20 +11,17 @@ from tables import row, table
 
 PARTIES = Path(__file__).resolve().parent / "fleet/barrier/barrier"
 TIMEOUT_SECONDS = 300
-MEASURES = {
-    "ms from the last arrival until 1,000 parties have entered": ["opening", "1000"],
-    "rounds a second of 16 parties": ["rounds", "16"],
-}
+TITLE = "ms from the last arrival until 1,000 parties have entered"
 
 
-def trial(server, arguments, options):
+def trial(server, options):
     program = getattr(options, server).resolve()
     with (
         tempfile.TemporaryDirectory(dir=options.data_root) as folder,
         Cluster(program, Path(folder), 3) as cluster,
     ):
         cluster.start()
-        command = [PARTIES, server, *arguments]
+        command = [PARTIES, server, "1000"]
         env = cluster.environment()
         return float(subprocess.check_output(command, env=env, timeout=TIMEOUT_SECONDS))
 
@@ -45,13 +42,12 @@ def parse_options():
 def main():
     options = parse_options()
     table("Barriers", "measure", "Quorate", "etcd", "Quorate ÷ etcd")
-    for title, arguments in MEASURES.items():
-        ours, theirs = [], []
-        for _ in range(options.trials):
-            ours.append(trial("quorate", arguments, options))
-            theirs.append(trial("etcd", arguments, options))
-        ratio = median(ours) / median(theirs)
-        row(title, describe(ours), describe(theirs), f"{ratio:.2f}")
+    ours, theirs = [], []
+    for _ in range(options.trials):
+        ours.append(trial("quorate", options))
+        theirs.append(trial("etcd", options))
+    ratio = median(ours) / median(theirs)
+    row(TITLE, describe(ours), describe(theirs), f"{ratio:.2f}")
 
 
 if __name__ == "__main__":

@@ -1,189 +1,150 @@
-"""Compare each SDK's lock cycles against a competing library and against the bare HTTP
-library that the SDK uses.
-"""
+"""Time the SDKs, the CLI, and their rivals, and add the results to REPORT.md."""
 
 import argparse
-import os
-import select
+import re
 import signal
+import subprocess
 import sys
-import tempfile
-import time
-from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
+from collections.abc import Iterable
 from pathlib import Path
-from statistics import median
-from subprocess import PIPE
+from typing import Any
 
-import servers
-from quorate_harness import Cluster, Process
-from servers import HERE, TIMEOUT
-from tables import row, table
+import features
+import speed_report
+import targets
+import workloads
+from contenders import LANGUAGES, SDK
+from lab import Lab
+from results import ROOT, describe_origin, store
+from servers import HERE
 
-
-@dataclass
-class Language:
-    command: list
-    # The minimum ratio of the SDK's rate to another library's, keyed by load and then
-    # by library.
-    targets: dict[str, dict[str, float]]
-    # How many seconds to run each load with each library before measuring, so that the
-    # JIT compiler can finish.
-    warm_up: float
-
-
-TARGET = Path(os.environ.get("CARGO_TARGET_DIR", "target")).resolve()
-BARE = {"bare": 0.8}
-LANGUAGES = {
-    "java": Language(
-        servers.java("bench.Contender"),
-        {
-            "own 16": {"curator": 1, **BARE},
-            "contended 8": {"curator": 1},
-            "own 1": {"curator": 0.8, **BARE},
-        },
-        warm_up=8,
-    ),
-    "python": Language(
-        [sys.executable, HERE / "contender.py"],
-        {"own 1": {"redis-py": 0.45, **BARE}, "own 64": {"redis-py": 0.5, **BARE}},
-        warm_up=0.3,
-    ),
-    "typescript": Language(
-        ["node", HERE / "contender.mjs"], {"own 64": BARE, "own 1": BARE}, warm_up=2
-    ),
-    "go": Language(
-        [HERE / "go/contender"], {"own 64": BARE, "own 1": BARE}, warm_up=0.3
-    ),
-    "rust": Language(
-        [TARGET / "release/examples/contender"],
-        {"own 64": BARE, "own 1": BARE},
-        warm_up=0.3,
-    ),
-}
+ROWS = [*targets.TARGETS, *workloads.RECIPES, *features.FEATURES]
+RELEASE = (ROOT / "tests/upgrade/baseline").read_text().strip()
+ORIGIN = (
+    "{date}: `{build}` build, etcd {etcd}, Redis {redis}, on {machine}. {rounds} of "
+    "{seconds} s or longer. The load average beforehand was {load_average}."
+)
 
 
-class Contender:
-    """A subprocess that uses one library. See README.md for the commands it accepts."""
-
-    def __init__(self, process):
-        self.process = process
-
-    def ask(self, command):
-        print(command, file=self.process.stdin, flush=True)
-        if not select.select([self.process.stdout], [], [], 2 * TIMEOUT)[0]:
-            raise TimeoutError(f"no response to {command!r}")
-        return int(self.process.stdout.readline())
-
-    def rate(self, load, seconds):
-        began = time.monotonic()
-        cycles = self.ask(f"{load} {round(seconds * 1000)}")
-        return cycles / (time.monotonic() - began)
-
-
-class Comparison:
-    def __init__(self, options, member, rivals):
-        self.options = options
-        self.quorate = member.url.removeprefix("http://")
-        self.rivals = rivals
-        self.session = servers.post(member, "/v1/sessions", {"ttl": "1h"})["id"]
-
-    @contextmanager
-    def start(self, language, library):
-        address = self.rivals.get(library, self.quorate)
-        with Process(
-            [*LANGUAGES[language].command, library, address],
-            stdin=PIPE,
-            stdout=PIPE,
-            text=True,
-            env=os.environ | {"SESSION": self.session},
-        ) as process:
-            yield Contender(process)
-
-    def print_cycles(self, language):
-        targets = LANGUAGES[language].targets
-        warm_up = 0.1 if self.options.quick else LANGUAGES[language].warm_up
-        with ExitStack() as stack:
-            contenders = {
-                library: stack.enter_context(self.start(language, library))
-                for library in {"sdk"}.union(*targets.values())
-            }
-            for load, others in targets.items():
-                for library in ["sdk", *others]:
-                    contenders[library].rate(load, warm_up)
-            for load, others in targets.items():
-                rates = {library: [] for library in ["sdk", *others]}
-                for _ in range(self.options.rounds):
-                    for library, samples in rates.items():
-                        samples.append(
-                            contenders[library].rate(load, self.options.seconds)
-                        )
-                for library, target in others.items():
-                    row(
-                        language,
-                        load,
-                        library,
-                        *judge(rates["sdk"], rates[library], target),
-                    )
-
-
-def judge(ours, theirs, target):
-    ratios = [sdk / other for sdk, other in zip(ours, theirs, strict=True)]
-    verdict = "met" if median(ratios) >= target else "MISSED"
-    return round(median(ours)), round(median(theirs)), spread(ratios), target, verdict
-
-
-def spread(samples):
-    return f"{median(samples):.2f} ({min(samples):.2f} to {max(samples):.2f})"
-
-
-def parse_options():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("program", help="the absolute path of quorate")
-    parser.add_argument(
-        "--languages", nargs="+", choices=LANGUAGES, default=list(LANGUAGES)
-    )
-    parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--seconds", type=float, default=1.5, help="of each sample")
-    parser.add_argument(
-        "--data-root", default="/var/tmp", help="must be on a real disk"
-    )
-    parser.add_argument("--quick", action="store_true", help="only show that it works")
-    options = parser.parse_args()
-    if options.quick:
-        options.rounds = 1
-        options.seconds = 0.2
-    return options
-
-
-def main():
+def main() -> None:
     options = parse_options()
     # Make sure the servers are cleaned up on SIGTERM too.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    print(f"{os.cpu_count()} cores, load average {os.getloadavg()[0]:.1f}.")
-    with (
-        tempfile.TemporaryDirectory(dir=Path(options.data_root).resolve()) as folder,
-        Cluster(options.program, folder, size=1) as quorate,
-        servers.zookeeper(Path(folder)) as zookeeper,
-        servers.redis(Path(folder)) as redis,
-    ):
-        quorate.start()
-        comparison = Comparison(
-            options, quorate.members[0], {"curator": zookeeper, "redis-py": redis}
+    if "client-cpu" in options.rows:
+        export_baseline(options.baseline, options.baseline_sdks)
+    origin = describe(options)
+    results: dict[str, Any] = {}
+
+    def record(row: str, cells: Iterable[tuple[str, dict[str, float]]]) -> None:
+        print(f"Measuring {row}", file=sys.stderr)
+        labels = {"row": "speed", "origin": origin}
+        if row == "client-cpu":
+            is_release = options.baseline == RELEASE
+            labels["baseline"] = "release 0.1" if is_release else "earlier SDKs"
+        new = {
+            f"speed/{row}/{key}": labels
+            | {k: float(f"{v:.4g}") for k, v in cell.items()}
+            for key, cell in cells
+        }
+        store(options.output, new)
+        results.update(new)
+
+    # The recipes share their servers and contenders, so that these only warm up once.
+    with Lab(options) as lab:
+        for row in filter(options.rows.__contains__, workloads.RECIPES):
+            record(row, workloads.measure(lab, row))
+    for row in options.rows:
+        if row in targets.TARGETS:
+            record(row, targets.measure(options, row))
+        elif row in features.FEATURES:
+            record(row, features.measure(options, row))
+    print(speed_report.render(results))
+
+
+def export_baseline(commit: str, sdks: Path) -> None:
+    """Extract a commit's Python and TypeScript SDKs, and build the latter."""
+    if (sdks / "built").exists():
+        return
+    sdks.mkdir(parents=True, exist_ok=True)
+    git = ["git", "archive", f"{commit}:sdk", "python/src", "typescript"]
+    archive = subprocess.check_output(git, cwd=ROOT)
+    subprocess.run(["tar", "-x"], cwd=sdks, input=archive, check=True)
+    modules = sdks / "typescript/node_modules"
+    modules.unlink(missing_ok=True)
+    modules.symlink_to(SDK / "typescript/node_modules")
+    build = ["npm", "run", "--silent", "build"]
+    subprocess.run(build, cwd=modules.parent, stdout=sys.stderr, check=True)
+    (sdks / "built").touch()
+
+
+def describe(options: argparse.Namespace) -> str:
+    redis = subprocess.check_output(["redis-server", "--version"], text=True)
+    return ORIGIN.format(
+        **describe_origin(options.build or options.program.parent.name, options.etcd),
+        redis=re.findall(r"v=(\S+)", redis)[0],
+        rounds=f"{options.rounds} round" + "s" * (options.rounds > 1),
+        seconds=options.seconds,
+    )
+
+
+def parse_options() -> argparse.Namespace:
+    def path(text: str) -> Path:
+        return Path(text).resolve()
+
+    parser = argparse.ArgumentParser(prog="bench/sdk/run.sh", description=__doc__)
+    add = parser.add_argument
+    add("program", type=path, help="the path of quorate")
+    add("--etcd", required=True, help="run.sh passes the newest release")
+    add("--etcdctl", type=path, required=True, help="run.sh passes the newest release")
+    add(
+        "--rust-contender", type=path, help="default: examples/contender by the program"
+    )
+    add(
+        "--rows",
+        nargs="+",
+        choices=ROWS,
+        default=ROWS,
+        metavar="ROW",
+        help="%(choices)s",
+    )
+    add("--languages", nargs="+", choices=LANGUAGES, default=list(LANGUAGES))
+    add("--baseline", default=RELEASE, help="the commit for client-cpu; default: 0.1")
+    add("--rounds", type=int, help="default: 3")
+    add("--seconds", type=float, help="of each sample; default: 0.5")
+    add("--build", help="its name in the report; default: the program's folder")
+    add("--output", type=path, help="for REPORT.md and results.json")
+    add("--data-root", type=path, default="/var/tmp", help="on a real disk")
+    add("--quick", action="store_true", help="only show that it works")
+    options = parser.parse_args()
+
+    scratch = ROOT / "target/bench-sdk"
+    defaults = {
+        "rounds": 1 if options.quick else 3,
+        "seconds": 0.02 if options.quick else 0.5,
+        "output": scratch if options.quick else HERE,
+        "rust_contender": options.program.parent / "examples/contender",
+    }
+    for name, default in defaults.items():
+        if getattr(options, name) is None:
+            setattr(options, name, default)
+    if options.rounds < 1 or options.seconds <= 0:
+        parser.error("--rounds and --seconds must be positive")
+    if "rust" in options.languages and not options.rust_contender.exists():
+        parser.error(
+            f"{options.rust_contender} doesn't exist. Build it as README.md describes, "
+            "pass --rust-contender, or leave rust out of --languages"
         )
-        table(
-            "Lock cycles a second",
-            "language",
-            "load",
-            "beside",
-            "SDK",
-            "other",
-            "ratio",
-            "target",
-            "verdict",
+    commit = ""
+    if "client-cpu" in options.rows:
+        git = ["git", "rev-parse", "--verify", f"{options.baseline}^{{commit}}"]
+        found = subprocess.run(
+            git, cwd=ROOT, capture_output=True, text=True, check=False
         )
-        for language in options.languages:
-            comparison.print_cycles(language)
+        if found.returncode:
+            parser.error(f"--baseline: this clone has no commit {options.baseline}")
+        commit = options.baseline = found.stdout.strip()
+    options.baseline_sdks = scratch / commit
+    return options
 
 
 if __name__ == "__main__":

@@ -1,122 +1,184 @@
-"""Run lock cycles with the SDK, redis-py, or bare HTTP.
-
-A single worker runs on a plain thread, and multiple workers run as asyncio tasks. See
-README.md.
-"""
+"""Repeat an operation with the SDK, its asyncio client, or redis-py. See README.md."""
 
 import asyncio
-import http.client
-import json
-import os
-import secrets
 import sys
+import threading
 import time
-from contextlib import closing
+import uuid
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractContextManager
+from dataclasses import dataclass, make_dataclass
+from functools import cache, partial
+from typing import Any
 
-import aiohttp
-import redis
-import redis.asyncio
+import redis  # type: ignore[import-not-found]
 from quorate_client import AsyncQuorate, Quorate
 
 LIBRARY, ADDRESS = sys.argv[1:]
-SESSION = os.environ["SESSION"]
-CLAIM = b'{"keep_position":true}'
-JSON = {"Content-Type": "application/json"}
-REDIS_LOCK = {"timeout": 10, "thread_local": False}
+VALUE = "v" * 64
+MODEL = make_dataclass(
+    "Model", [(f"part{n // 20}_item{n % 20}", str) for n in range(200)]
+)
+
+type Operation = Callable[[], object]
 
 
-def sdk_cycle(client, name):
-    with client.lock(name):
+@dataclass
+class Command:
+    recipe: str
+    name: str
+    callers: int
+    size: int
+    backlog: int
+    millis: int
+
+
+def main() -> None:
+    with asyncio.Runner() as runner:
+        for line in sys.stdin:
+            recipe, name, *numbers = line.split()
+            command = Command(recipe, name, *map(int, numbers))
+            if LIBRARY == "asyncio":
+                print(runner.run(run_tasks(command)), flush=True)
+            else:
+                print(run_threads(command), flush=True)
+
+
+def run_threads(command: Command) -> int:
+    prepare = {"sdk": with_sdk, "redis": with_redis}[LIBRARY]
+    operations = [prepare(command, caller) for caller in range(command.callers)]
+    end = time.monotonic() + command.millis / 1000
+
+    def repeat(operation: Operation) -> int:
+        count = 0
+        while not count or time.monotonic() < end:
+            operation()
+            count += 1
+        return count
+
+    with ThreadPoolExecutor(command.callers) as threads:
+        return sum(threads.map(repeat, operations))
+
+
+async def run_tasks(command: Command) -> int:
+    assert command.recipe == "lock", command
+    end = time.monotonic() + command.millis / 1000
+
+    async def repeat(caller: int) -> int:
+        count = 0
+        while not count or time.monotonic() < end:
+            async with async_client().lock(f"{command.name}/{caller}"):
+                count += 1
+        return count
+
+    return sum(await asyncio.gather(*map(repeat, range(command.callers))))
+
+
+def with_sdk(command: Command, caller: int) -> Operation:
+    name, own = command.name, f"{command.name}/{caller}"
+    shared = client(0)
+    operations: dict[str, Operation] = {
+        "lock": lambda: cycle(shared.lock(own)),
+        "contended": lambda: cycle(client(caller).lock(name)),
+        "rwlock": lambda: cycle(
+            client(caller).rw_lock(name).read()
+            if caller
+            else shared.rw_lock(name).write()
+        ),
+        "semaphore": lambda: client(caller).semaphore(name, 4).acquire().release(),
+        "election": lambda: client(caller).election(name).campaign(VALUE).release(),
+        "barrier": lambda: pass_barrier(command.size),
+        "counter": lambda: shared.counter(name).add(),
+        "group": lambda: visit_group(command),
+        "send": lambda: shared.queue(name).send(VALUE),
+        "queue": lambda: drain(command),
+        "config": lambda: subscribe(name)(),
+        "typed": lambda: subscribe(name, model=MODEL)(),
+        "put": lambda: shared.kv.put(own, VALUE),
+        "get": lambda: expect(shared.kv.get(own) is not None),
+        "list": lambda: expect(len(shared.kv.list(f"{name}/")) == command.size),
+    }
+    return operations[command.recipe]
+
+
+def with_redis(command: Command, caller: int) -> Operation:
+    number, name = {
+        "lock": (0, f"{command.name}/{caller}"),
+        "contended": (caller, command.name),
+    }[command.recipe]
+    return lambda: cycle(redis_client(number).lock(name, timeout=30))
+
+
+@cache
+def client(_number: int) -> Quorate:
+    return Quorate(ADDRESS)
+
+
+@cache
+def async_client() -> AsyncQuorate:
+    return AsyncQuorate(ADDRESS)
+
+
+@cache
+def redis_client(_number: int) -> Any:
+    return redis.from_url(f"redis://{ADDRESS}")
+
+
+@cache
+def party_threads(count: int) -> ThreadPoolExecutor:
+    return ThreadPoolExecutor(count)
+
+
+def cycle(lock: AbstractContextManager[object]) -> None:
+    with lock:
         pass
 
 
-async def sdk_cycle_async(client, name):
-    async with client.lock(name):
-        pass
+def pass_barrier(parties: int) -> None:
+    def enter_and_leave(name: str, party: int) -> None:
+        barrier = client(party).barrier(name)
+        barrier.arrive_and_wait(str(party), parties, round=1, wait=60)
+        barrier.arrive_and_wait(str(party), parties, round=2, wait=60)
+
+    each = partial(enter_and_leave, uuid.uuid4().hex)
+    list(party_threads(parties).map(each, range(parties)))
 
 
-def redis_cycle(client, name):
-    with client.lock(name, **REDIS_LOCK):
-        pass
+def visit_group(command: Command) -> None:
+    group = client(0).group(command.name)
+    membership = group.join(VALUE)
+    expect(len(group.members()) == command.size + 1)
+    membership.leave()
 
 
-async def redis_cycle_async(client, name):
-    async with client.lock(name, **REDIS_LOCK):
-        pass
+def drain(command: Command) -> None:
+    handled = threading.Semaphore(0)
+    queue = client(0).queue(command.name)
+    worker = queue.work(lambda _: handled.release(), workers=command.size)
+    for _ in range(command.backlog):
+        handled.acquire()
+    worker.stop()
 
 
-def bare_cycle(client, name):
-    path = f"/v1/locks/{name}/claims/{SESSION}.{secrets.token_hex(8)}"
-    client.request("PUT", path, CLAIM, JSON)
-    token = json.load(client.getresponse())["token"]
-    client.request("DELETE", path, headers={"If-Match": f'"{token}"'})
-    with client.getresponse() as response:
-        assert response.status == 204
+@cache
+def subscribe(name: str, **options: Any) -> Operation:
+    """Return a function that publishes a change and waits for it to arrive."""
+    applied = threading.Semaphore(0)
+    client(0).config(name, apply=lambda _: applied.release(), **options)
+    applied.acquire()
+
+    def change() -> None:
+        client(0).publish(name, {"part0.item0": uuid.uuid4().hex})
+        applied.acquire()
+
+    return change
 
 
-async def bare_cycle_async(client, name):
-    url = f"http://{ADDRESS}/v1/locks/{name}/claims/{SESSION}.{secrets.token_hex(8)}"
-    async with client.put(url, data=CLAIM, headers=JSON) as response:
-        token = json.loads(await response.read())["token"]
-    async with client.delete(url, headers={"If-Match": f'"{token}"'}) as response:
-        assert response.status == 204
-
-
-def run_thread(end):
-    connect, cycle = {
-        "sdk": (lambda: Quorate(ADDRESS), sdk_cycle),
-        "redis-py": (lambda: redis.from_url(f"redis://{ADDRESS}"), redis_cycle),
-        "bare": (lambda: http.client.HTTPConnection(ADDRESS), bare_cycle),
-    }[LIBRARY]
-    cycles = 0
-    with closing(connect()) as client:
-        while time.monotonic() < end:
-            cycle(client, "own-0")
-            cycles += 1
-    return cycles
-
-
-class Tasks:
-    """Runs asyncio workers. It reuses the client so that no sample includes connection
-    setup.
-    """
-
-    def __init__(self):
-        self.client = None
-
-    async def run(self, workers, end):
-        connect, cycle = {
-            "sdk": (lambda: AsyncQuorate(ADDRESS), sdk_cycle_async),
-            "redis-py": (
-                lambda: redis.asyncio.from_url(f"redis://{ADDRESS}"),
-                redis_cycle_async,
-            ),
-            "bare": (aiohttp.ClientSession, bare_cycle_async),
-        }[LIBRARY]
-        if self.client is None:
-            self.client = connect()
-        loops = (self._loop(cycle, f"own-{n}", end) for n in range(workers))
-        return sum(await asyncio.gather(*loops))
-
-    async def _loop(self, cycle, name, end):
-        cycles = 0
-        while time.monotonic() < end:
-            await cycle(self.client, name)
-            cycles += 1
-        return cycles
-
-
-async def main():
-    tasks = Tasks()
-    while line := await asyncio.to_thread(sys.stdin.readline):
-        workers, millis = map(int, line.split()[1:])
-        end = time.monotonic() + millis / 1000
-        if workers == 1:
-            result = asyncio.to_thread(run_thread, end)
-        else:
-            result = tasks.run(workers, end)
-        print(await result, flush=True)
+def expect(is_complete: bool) -> None:
+    if not is_complete:
+        raise ValueError("the response doesn't match what was stored")
 
 
 if __name__ == "__main__":
-    asyncio.run(main())
+    main()

@@ -11,11 +11,9 @@ import signal
 import tempfile
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from subprocess import PIPE
 
 import clusters
-from compare import Contender
-from quorate_harness import Process
+from contenders import Contender, Load
 
 # The warm-up time in seconds for each thread count. The ZooKeeper servers need a long
 # warm-up for their JIT compiler.
@@ -26,15 +24,13 @@ WARM_UP = {16: 40, 1: 4}
 def start(cluster, folder):
     with (
         cluster as (command, variables),
-        Process(
-            command, cwd=folder, env=variables, stdin=PIPE, stdout=PIPE, text=True
-        ) as process,
+        Contender(command, cwd=folder, env=variables) as contender,
     ):
-        yield Contender(process)
+        yield contender
 
 
 def measure(contenders, threads, options):
-    load = f"own {threads}"
+    load = Load("lock", "own", callers=threads)
     for contender in contenders.values():
         for _ in range(math.ceil(WARM_UP[threads] / options.seconds)):
             contender.rate(load, options.seconds)

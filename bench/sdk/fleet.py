@@ -1,23 +1,18 @@
 """Run fleets of clients through failures, and add the results to REPORT.md."""
 
 import argparse
-import fcntl
 import json
-import os
-import platform
-import re
 import signal
 import subprocess
 import sys
-import time
 from pathlib import Path
 from statistics import median
 
 import fleet_report
 import fleet_trial
 from fleet_cluster import ROOT
-from fleet_meter import OPEN_FILES
 from fleet_rows import ROWS
+from results import describe_origin, store
 
 SERVERS = ["quorate", "etcd"]
 DEFAULT_ROWS = ["default", "short", "outage", "proxy", "wan"]
@@ -27,11 +22,12 @@ def main():
     options = parse_options()
     # Make sure the servers are cleaned up on SIGTERM too.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    options.output.mkdir(parents=True, exist_ok=True)
     failed = []
     for row in options.rows:
         measure = {"wan": run_wan, "memory": read_memory}.get(row, run_series)
-        origin = describe_origin(options)
+        origin = describe_origin(
+            options.build or options.program.parent.name, options.etcd
+        )
         for name, result in measure(row, options):
             store(options.output, {name: {"row": row, "origin": origin, **result}})
             if result["failure"] and result["server"] == "quorate":
@@ -89,42 +85,6 @@ def read_memory(_, options):
         kib = {name: median(each[name] for each in rounds) for name in ("heap", "rss")}
         result = {"server": entry["server"], "build": results["build"], "kib": kib}
         yield f"memory-{entry['server']}", {**result, "failure": None}
-
-
-def store(folder, new):
-    """Merge in the new results, write the report, and return all results.
-
-    It's safe for concurrent runs to call this.
-    """
-    with (folder / "results.json").open("a+") as file:
-        fcntl.flock(file, fcntl.LOCK_EX)
-        file.seek(0)
-        results = json.loads(file.read() or "{}") | new
-        file.truncate(0)
-        file.write(json.dumps(results, indent=2) + "\n")
-        file.flush()
-        (folder / "REPORT.md").write_text(fleet_report.render(results))
-    return results
-
-
-def describe_origin(options):
-    def output(*command):
-        return subprocess.check_output(command, cwd=ROOT, text=True).strip()
-
-    processor = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
-    memory_gib = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 2**30
-    return {
-        "date": time.strftime("%Y-%m-%d"),
-        "commit": output("bench/commit.sh"),
-        "build": options.build or options.program.parent.name,
-        "etcd": output(options.etcd, "--version").splitlines()[0].split()[-1],
-        "machine": (
-            f"{os.cpu_count()} cores ({processor[1] if processor else platform.machine()}), "
-            f"{memory_gib:.0f} GiB, Linux {platform.release()}, "
-            f"{OPEN_FILES:,} open files for each process"
-        ),
-        "load_average": round(os.getloadavg()[0], 1),
-    }
 
 
 def parse_options():

@@ -1,11 +1,12 @@
-"""Generate REPORT.md from the results that fleet.py stored, keyed by trial name."""
+"""Generate the fleet sections of REPORT.md from the results, keyed by trial name."""
 
 from collections import defaultdict
 
 from fleet_rows import DEFAULT_TTL, RECOVERY_TARGET, ROWS
+from tables import markdown
 
 INTRODUCTION = """\
-`bench/sdk/fleet.sh` writes this report, and [README.md](README.md#fleets-in-a-failover) has the method.
+`bench/sdk/fleet.sh` writes the targets and phases, and [README.md](README.md#fleets-in-a-failover) has the method.
 Each figure is a single trial, in which the members and all clients shared one machine.
 """
 ABOUT_PHASES = """\
@@ -50,7 +51,7 @@ PHASE_COLUMNS = {
 def render(results):
     return "\n".join(
         [
-            "# Fleets in failovers\n",
+            "# Failovers and crashes\n",
             INTRODUCTION,
             _origins(results),
             "## Targets\n",
@@ -73,7 +74,7 @@ def summary(results):
         *_wan(results),
         *_memory(results),
     ]
-    return _table(["measure", "target", "Quorate", "etcd", "verdict"], lines)
+    return markdown(["measure", "target", "Quorate", "etcd", "verdict"], lines)
 
 
 def _origins(results):
@@ -82,10 +83,10 @@ def _origins(results):
     """
     groups = defaultdict(dict)
     for name, result in results.items():
-        if result["row"] != "memory":
-            text = (
-                "{date}: commit {commit}, `{build}` build, etcd {etcd}, on {machine}."
-            ).format(**result["origin"])
+        if result["row"] not in ("memory", "crashes"):
+            text = "{date}: `{build}` build, etcd {etcd}, on {machine}.".format(
+                **result["origin"]
+            )
             groups[text][name] = result["origin"]["load_average"]
     return "".join(
         f"- {text} The load average before a row was at most {max(loads.values())}."
@@ -206,7 +207,7 @@ def _phases(results):
             ]
             lines.append([name, phase, *cells.values(), *cpu])
     columns = [*PHASE_COLUMNS.values(), "members' CPU", "clients' CPU"]
-    return _table(["trial", "phase", *columns], lines)
+    return markdown(["trial", "phase", *columns], lines)
 
 
 def _pair(results, prefix):
@@ -215,8 +216,3 @@ def _pair(results, prefix):
 
 def _verdict(is_reached):
     return "reached" if is_reached else "**missed**"
-
-
-def _table(columns, lines):
-    rows = [columns, ["---"] * len(columns), *lines]
-    return "".join(f"| {' | '.join(map(str, cells))} |\n" for cells in rows)

@@ -1,20 +1,20 @@
 #!/usr/bin/env bash
-# Installs the competing systems, builds the contenders, and compares them.
+# Installs the competing systems, builds every contender but Rust's, and compares them.
 #
 # Usage: run.sh PROGRAM [OPTION...]
 set -euo pipefail
-program=$(realpath "${1:?usage: run.sh PROGRAM [OPTION...]}")
-cd "$(dirname "$0")/../.."
-. scripts/tools.sh
+# shellcheck source=scripts/tools.sh
+. "$(dirname "$0")/../../scripts/tools.sh"
 
+need redis python-bench maven node go
+etcd=$("$root/scripts/etcd.sh" newest)
 {
-    need redis python-bench maven node go
-    # This also downloads ZooKeeper, whose jar includes the server.
-    mvn --batch-mode --quiet --file sdk/java --activate-profiles bench \
-        --projects :quorate-bench --also-make package
-    scripts/typescript_build.sh
-    go build -C bench/sdk/go -o contender .
-    cargo build --quiet --release --package quorate-client --example contender
+    maven --quiet --file "$root/sdk/java" --activate-profiles bench \
+        --projects :quorate-bench --also-make -DskipTests package
+    "$root/scripts/typescript_build.sh"
+    go build -C "$root/bench/sdk/fleet/contender" .
+    go build -C "$root/bench/sdk/fleet" -o etcdctl go.etcd.io/etcd/etcdctl/v3
 } >&2
-PYTHONPATH=$PWD/sdk/python/src:$PYTHONPATH exec "$tools/python-bench/bin/python" \
-    bench/sdk/compare.py "$program" "${@:2}"
+ulimit -n "$(ulimit -Hn)"
+exec "$tools/python-bench/bin/python" "$root/bench/sdk/compare.py" \
+    --etcd "$etcd" --etcdctl "$root/bench/sdk/fleet/etcdctl" "$@"

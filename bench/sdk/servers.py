@@ -1,7 +1,4 @@
-"""Provide shared benchmark helpers and run the competing servers.
-
-Each server runs as a single node and syncs to disk before every response.
-"""
+"""Provide shared benchmark helpers, and run a Redis server that syncs every write."""
 
 import json
 import socket
@@ -22,21 +19,15 @@ def java(*arguments):
 
 
 def post(member, path, body):
-    """Send a POST request to a Quorate member, and return its JSON response."""
-    status, response = member.fetch("POST", path, body, timeout=TIMEOUT)
+    return call(member, "POST", path, body)
+
+
+def call(member, method, path, body=None):
+    """Send a request to a member, and return its JSON response, if any."""
+    status, response = member.fetch(method, path, body, timeout=TIMEOUT)
     if status not in range(200, 300):
-        raise Failure(f"POST {path}: {status} {response}")
-    return json.loads(response)
-
-
-def zookeeper(folder):
-    port = reserve_port()
-    (folder / "zoo.cfg").write_text(
-        f"dataDir={folder}\nclientPortAddress=127.0.0.1\nclientPort={port}\n"
-        "forceSync=yes\nadmin.enableServer=false\n"
-    )
-    command = java("org.apache.zookeeper.server.ZooKeeperServerMain", "zoo.cfg")
-    return _serve(command, port, folder)
+        raise Failure(f"{method} {path}: {status} {response}")
+    return json.loads(response or "null")
 
 
 def redis(folder):
@@ -44,11 +35,11 @@ def redis(folder):
     (folder / "redis.conf").write_text(
         f'bind 127.0.0.1\nport {port}\nappendonly yes\nappendfsync always\nsave ""\n'
     )
-    return _serve(["redis-server", "redis.conf"], port, folder)
+    return serve(["redis-server", "redis.conf"], port, folder)
 
 
 @contextmanager
-def _serve(command, port, folder):
+def serve(command, port, folder):
     """Run a server, and yield its address once it's listening."""
 
     def is_listening():

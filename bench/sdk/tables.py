@@ -1,4 +1,4 @@
-"""Print Markdown tables."""
+"""Print and format Markdown tables."""
 
 
 def row(*cells):
@@ -9,3 +9,8 @@ def table(title, *columns):
     print(f"\n## {title}\n")
     row(*columns)
     row(*["---"] * len(columns))
+
+
+def markdown(columns, lines):
+    rows = [columns, ["---"] * len(columns), *lines]
+    return "".join(f"| {' | '.join(map(str, cells))} |\n" for cells in rows)

@@ -1,9 +1,7 @@
-// Barrier benchmarks two-round barriers against the cluster in QUORATE and prints a single number.
-// The two rounds correspond to entering and leaving etcd's double barrier.
+// Barrier prints how many milliseconds pass between the last arrival at a barrier and the moment
+// when all parties have entered. It uses the cluster in QUORATE.
 //
-// Usage:
-//
-//	barrier quorate|etcd opening|rounds PARTIES
+// Usage: barrier quorate|etcd PARTIES
 package main
 
 import (
@@ -25,10 +23,8 @@ import (
 )
 
 const (
-	// passes is the number of barriers in the "rounds" benchmark.
-	passes = 50
-	// arrivalInterval staggers the early parties, because "opening" isn't meant to measure a burst
-	// of arrivals.
+	// arrivalInterval staggers the early parties, because we don't want to measure a burst of
+	// arrivals.
 	arrivalInterval = 10 * time.Millisecond
 	// settleTime is long enough that the parties that have arrived are doing nothing but waiting.
 	settleTime = 2 * time.Second
@@ -39,22 +35,21 @@ var ctx = context.Background()
 
 // party is a participant in a barrier, with its own client and connections.
 type party interface {
-	// enter blocks until all parties have arrived, and returns a function that leaves the barrier.
-	enter(barrier string, count int) (leave func() error)
+	// enter blocks until all parties have arrived.
+	enter(barrier string, count int)
 	arrived(barrier string) int
 }
 
 func main() {
-	if len(os.Args) != 4 {
-		log.Fatal("usage: barrier quorate|etcd opening|rounds PARTIES")
+	if len(os.Args) != 3 {
+		log.Fatal("usage: barrier quorate|etcd PARTIES")
 	}
 	newParty := map[string]func() party{"quorate": newQuorate, "etcd": newEtcd}[os.Args[1]]
-	measure := map[string]func([]party) float64{"opening": opening, "rounds": rounds}[os.Args[2]]
-	parties := make([]party, must(strconv.Atoi(os.Args[3])))
+	parties := make([]party, must(strconv.Atoi(os.Args[2])))
 	for i := range parties {
 		parties[i] = newParty()
 	}
-	fmt.Println(measure(parties))
+	fmt.Println(opening(parties))
 }
 
 // opening returns the time in milliseconds from the last arrival until all parties have entered.
@@ -76,23 +71,6 @@ func opening(parties []party) float64 {
 	return time.Since(began).Seconds() * 1000
 }
 
-// rounds returns the number of rounds per second. Entering and leaving count as one round each.
-func rounds(parties []party) float64 {
-	prefix := rand.Text()
-	began := time.Now()
-	var workers sync.WaitGroup
-	for _, each := range parties {
-		workers.Go(func() {
-			for pass := range passes {
-				leave := each.enter(prefix+strconv.Itoa(pass), len(parties))
-				check(leave())
-			}
-		})
-	}
-	workers.Wait()
-	return 2 * passes / time.Since(began).Seconds()
-}
-
 type quorateParty struct {
 	client *quorate.Client
 	name   string
@@ -100,10 +78,8 @@ type quorateParty struct {
 
 func newQuorate() party { return quorateParty{must(quorate.New()), rand.Text()} }
 
-func (p quorateParty) enter(name string, count int) func() error {
-	barrier := p.client.Barrier(name)
-	check(barrier.ArriveAndWait(ctx, p.name, count, 1, wait))
-	return func() error { return barrier.ArriveAndWait(ctx, p.name, count, 2, wait) }
+func (p quorateParty) enter(name string, count int) {
+	check(p.client.Barrier(name).ArriveAndWait(ctx, p.name, count, 1, wait))
 }
 
 func (p quorateParty) arrived(name string) int {
@@ -120,10 +96,8 @@ func newEtcd() party {
 	return etcdParty{must(concurrency.NewSession(client))}
 }
 
-func (p etcdParty) enter(name string, count int) func() error {
-	barrier := recipe.NewDoubleBarrier(p.session, name, count)
-	check(barrier.Enter())
-	return barrier.Leave
+func (p etcdParty) enter(name string, count int) {
+	check(recipe.NewDoubleBarrier(p.session, name, count).Enter())
 }
 
 func (p etcdParty) arrived(name string) int {
