@@ -4,8 +4,8 @@ description: >-
   Distributed locks, leader election, and live configuration over HTTP and the etcd v3 API. Deploys
   a Quorate cluster with TLS and authentication enabled.
 type: application
-version: 0.1.0
-appVersion: "0.1.0"
+version: 0.2.0
+appVersion: "0.2.0"
 kubeVersion: ">=1.30.0-0"
 home: https://example.invalid/quorate
 sources: [https://example.invalid/quorate]

@@ -20,7 +20,7 @@
     <dependency>
       <groupId>quorate</groupId>
       <artifactId>quorate-spring-boot-starter</artifactId>
-      <version>0.1.0</version>
+      <version>0.2.0</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>
