@@ -1,13 +1,15 @@
 //! Sends probes that measure how long the cluster went without accepting writes.
 //!
-//! A probe is a small write. We send one every few milliseconds, to each member in turn, whether or
-//! not the earlier ones have been acknowledged.
+//! A probe is a small write. We send one every few milliseconds, to each member in turn, unless
+//! that member still has several to answer.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use testkit::checker::history::{Outcome, Record, Request};
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
+use tokio::time::MissedTickBehavior;
 
 use super::super::client::{Client, Failover};
 use super::writers::put;
@@ -27,50 +29,42 @@ const FLOOD_KEYS: u64 = 500;
 const LARGE_VALUES: u64 = 16;
 const LARGE_BYTES: usize = 512 * 1024;
 
-/// The maximum number of probes in flight. At this limit, the next probe waits for a response to an
-/// earlier one.
-const IN_FLIGHT_MAX: usize = 400;
+/// The maximum number of probes in flight to one member. Without a low limit, probes would queue
+/// up on a machine that can't keep pace with them, until every one of them timed out.
+const IN_FLIGHT_MAX: usize = 4;
 
 pub(super) async fn probe(shared: Arc<Shared>) -> Recorded {
-    let mut recorded = Recorded::default();
-    let mut clients: Vec<Client> = Vec::new();
-    for number in 0..shared.urls.len() {
-        clients.push(Client::new(
-            &shared.urls,
-            number,
-            Failover::Stays,
-            shared.clock,
-        ));
-    }
+    let members: Vec<(Client, Arc<Semaphore>)> = (0..shared.urls.len())
+        .map(|number| Client::new(&shared.urls, number, Failover::Stays, shared.clock))
+        .map(|client| (client, Arc::new(Semaphore::new(IN_FLIGHT_MAX))))
+        .collect();
     let mut probes = JoinSet::new();
     let mut ticks = tokio::time::interval(EVERY);
-    for count in 0.. {
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    for (count, (client, permits)) in members.iter().cycle().enumerate() {
         ticks.tick().await;
         if shared.is_over() {
             break;
         }
-        let mut client = clients[count % clients.len()].clone();
+        let Ok(permit) = permits.clone().try_acquire_owned() else {
+            continue;
+        };
+        let mut client = client.clone();
         let request = Request::one(put(&format!("{PREFIX}{count}"), shared.value()));
         let responded = shared.clone();
         probes.spawn(async move {
             let record = client.send_request(request).await;
+            drop(permit);
             if matches!(record.outcome, Outcome::Completed(_)) {
                 responded.completed.send_modify(|count| *count += 1);
             }
             record
         });
-        while let Some(done) = if probes.len() < IN_FLIGHT_MAX {
-            probes.try_join_next()
-        } else {
-            probes.join_next().await
-        } {
-            recorded.records.push(done.expect("a probe does not panic"));
-        }
     }
-    while let Some(done) = probes.join_next().await {
-        recorded.records.push(done.expect("a probe does not panic"));
+    Recorded {
+        records: probes.join_all().await,
+        ..Recorded::default()
     }
-    recorded
 }
 
 /// Sends `writes` puts as fast as the members respond to them.
