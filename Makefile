@@ -82,7 +82,8 @@ bugs: ## Check that the simulation finds every seeded bug
 	tests/sim/bugs.sh
 
 faults: ## Run the longest process tests in an optimized build
-	$(CARGO) test --locked --profile sim --test it -- --include-ignored ::long::
+	scripts/install.sh etcd-3.4 etcd-3.5 etcd-3.6 || [ $$? = 77 ]
+	$(WITH_TOOLS) $(CARGO) test --locked --profile sim --test it -- --include-ignored ::long::
 
 kills: CYCLES ?= 1000
 kills: ## Repeatedly kill a member under load (CYCLES=n)
@@ -116,6 +117,7 @@ churn: $(if $(PROGRAM),,build) ## Track heap usage under a light workload (PROGR
 age: COMPACTION ?= default
 age: WRITES ?= $(if $(filter off,$(COMPACTION)),1000000000,50000000)
 age: ## Age a store with small writes and plot its costs (WRITES, COMPACTION=off)
+	$(CARGO) test $(WORKSPACE) --bin age ::long::
 	ulimit -Sn hard; $(CARGO) run --locked --release -p age -- "$(TARGET_DIR)/age" $(COMPACTION) $(WRITES)
 
 wan: $(if $(PROGRAM),,build) ## Compare with etcd on slow networks, disks, and DNS (PROGRAM, ARGS)

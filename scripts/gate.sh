@@ -23,7 +23,7 @@ workspace=(--workspace --exclude proto-generator --locked)
 all_tests=("${workspace[@]}" --lib --bins --test '*')
 # The test targets that a plain `cargo test` doesn't run.
 slow_tests=(--locked -p quorate -p sim -p testkit -p bench -p age --lib --bins --test it --test run)
-# `make faults` runs these in an optimized build.
+# `make faults` and `make age` run these.
 skip_long=(--skip ::long::)
 campaign_features=(--features "seeded-bugs,short-rollback-window")
 

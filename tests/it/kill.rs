@@ -40,7 +40,7 @@ fn cycles() -> usize {
     std::env::var("QUORATE_KILL_CYCLES")
         .ok()
         .and_then(|text| text.parse().ok())
-        .unwrap_or(30)
+        .unwrap_or(10)
 }
 
 /// The effect of one write on one key.

@@ -97,21 +97,26 @@ mod tests {
         write_large_values(&mut member).unwrap();
     }
 
-    /// At this size, the timings are too short to compare.
-    #[test]
-    fn small_store_keeps_history_and_disk_usage_bounded() {
-        let bounds = HistoryBounds {
-            versions_max: 4_000,
-            retention_min: Duration::from_secs(2),
-            ..HistoryBounds::from_quota(QUOTA_BYTES)
-        };
-        let directory = tempfile::tempdir().unwrap();
-        let mut member = Member::open(directory.path(), Some(bounds)).unwrap();
-        let mut traffic = Traffic::start(&mut member).unwrap();
-        for count in 1..=5 {
-            let sample = Sample::take(&mut member, &mut traffic, count * 20_000).unwrap();
-            assert!(member.reader.history_versions() < 15_000);
-            assert!(sample.disk_mib < 4.0 && sample.tables < 64.0, "{sample:?}");
+    /// This takes over a minute, so only `make age` runs it.
+    mod long {
+        use super::*;
+
+        /// At this size, the timings are too short to compare.
+        #[test]
+        fn small_store_keeps_history_and_disk_usage_bounded() {
+            let bounds = HistoryBounds {
+                versions_max: 4_000,
+                retention_min: Duration::from_secs(2),
+                ..HistoryBounds::from_quota(QUOTA_BYTES)
+            };
+            let directory = tempfile::tempdir().unwrap();
+            let mut member = Member::open(directory.path(), Some(bounds)).unwrap();
+            let mut traffic = Traffic::start(&mut member).unwrap();
+            for count in 1..=5 {
+                let sample = Sample::take(&mut member, &mut traffic, count * 20_000).unwrap();
+                assert!(member.reader.history_versions() < 15_000);
+                assert!(sample.disk_mib < 4.0 && sample.tables < 64.0, "{sample:?}");
+            }
         }
     }
 }

@@ -4,13 +4,17 @@ use testkit_process::{Cluster, LONG_ELECTION_TIMEOUT, Program};
 
 use super::run::{Run, gaps, report};
 
-/// Acknowledged writes must survive, the members must have the same data, and there must be no gaps
-/// in the revisions.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_crash_loses_no_acknowledged_writes() {
+    kill_leader(3).await;
+}
+
+/// Acknowledged writes must survive, the members must have the same data, and there must be no gaps
+/// in the revisions.
+async fn kill_leader(rounds: usize) {
     let mut run = Run::start("leader killed", 3, 0, &[]).await;
     let mut kills = Vec::new();
-    for _ in 0..8 {
+    for _ in 0..rounds {
         let leader = run.cluster.leader().await;
         kills.push(run.now());
         run.cluster.members[leader].kill();
@@ -69,8 +73,12 @@ async fn seven_member_cluster_survives_three_leader_crashes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn full_cluster_crash_loses_no_data() {
+    kill_all(2).await;
+}
+
+async fn kill_all(rounds: usize) {
     let mut run = Run::start("all killed", 3, 0, &[]).await;
-    for _ in 0..6 {
+    for _ in 0..rounds {
         for member in &mut run.cluster.members {
             member.kill();
         }
@@ -82,14 +90,38 @@ async fn full_cluster_crash_loses_no_data() {
     run.finish().await;
 }
 
-/// This runs the same load against a single member, so clients have to wait for it to come back.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn single_member_crash_loses_no_data() {
+    kill_single_member(3).await;
+}
+
+/// This runs the same load against a single member, so clients have to wait for it to come back.
+async fn kill_single_member(rounds: usize) {
     let mut run = Run::start("one killed", 1, 0, &[]).await;
-    for _ in 0..8 {
+    for _ in 0..rounds {
         run.cluster.members[0].kill();
         run.cluster.start_member(0);
         run.progress(100).await;
     }
     run.finish().await;
+}
+
+/// These tests are too heavy for unoptimized members, so only `make faults` runs them.
+mod long {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn repeated_leader_crashes_lose_no_acknowledged_writes() {
+        kill_leader(8).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn repeated_full_cluster_crashes_lose_no_data() {
+        kill_all(6).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn repeated_single_member_crashes_lose_no_data() {
+        kill_single_member(8).await;
+    }
 }

@@ -3,7 +3,8 @@
 //!
 //! We test against etcd 3.4.23 and 3.5.1, and also 3.6.14 if Go is available. The named edge cases
 //! run first, followed by a long random program over a few keys, and finally by watches over the
-//! whole history.
+//! whole history. `make test-slow` runs the program and the watches against only the newest
+//! release, and `make faults` runs them against all three.
 //!
 //! Quorate matches etcd 3.6. Where it intentionally differs from older releases,
 //! [`KNOWN_DIFFERENCES`] lists the case and the reason. To keep that list accurate, the test also
@@ -57,12 +58,13 @@ const KNOWN_DIFFERENCES: &[(&[Release], &str, &str)] = &[
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs etcd 3.4, 3.5 and 3.6"]
 async fn responses_match_etcd() {
+    let newest = Release::installed().last();
     for release in Release::installed() {
-        responses_match_those_of_release(release).await;
+        responses_match_those_of_release(release, Some(release) == newest).await;
     }
 }
 
-async fn responses_match_those_of_release(release: Release) {
+async fn responses_match_those_of_release(release: Release, with_program: bool) {
     let (dir, data) = fresh();
     let etcd = release.start(&dir.path().join("etcd"), &[]);
     let server = Server::start(&data, &[]);
@@ -70,6 +72,9 @@ async fn responses_match_those_of_release(release: Release) {
     let mut ours = Target::connect(&server.url).await;
 
     compare(release, &mut theirs, &mut ours, cases::cases()).await;
+    if !with_program {
+        return;
+    }
 
     for (number, step) in random::program(0x5eed, 3_000).into_iter().enumerate() {
         let expected = theirs.run(&step).await;
@@ -275,4 +280,17 @@ async fn the_json_of_both_gateways_is_the_same_of(release: Release) {
         gateway::lines(&server.url, "watch", watch, 2, release).await,
         expected
     );
+}
+
+/// These tests take minutes with an unoptimized member, so only `make faults` runs them.
+mod long {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    #[ignore = "needs etcd 3.4, 3.5 and 3.6"]
+    async fn responses_to_random_program_match_every_release() {
+        for release in Release::installed() {
+            responses_match_those_of_release(release, true).await;
+        }
+    }
 }
