@@ -6,6 +6,7 @@ separately.
 
 from contextlib import closing
 
+import pytest
 from quorate_harness import eventually
 
 from harness.driver import Client
@@ -15,6 +16,8 @@ TRIES = 5
 # If the SDK shuffled `localhost`'s IPv4 and IPv6 addresses together, it would be
 # unlikely to pass this many times.
 CLIENTS = 8
+
+pytestmark = pytest.mark.slow
 
 
 def test_localhost_connects_without_failover(start_driver, api, cluster):

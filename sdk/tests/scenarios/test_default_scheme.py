@@ -4,6 +4,8 @@ import pytest
 
 from harness.driver import Client
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def host(program):
