@@ -32,14 +32,14 @@ proxies='nginx haproxy python-clients node-packages chromium'
 # The slowest suites come first, except that the SDK suites go last.
 suites="
 console        | long  | !console.sh        | node-packages chromium               | the console in Chromium
-aetcd          | quick | aetcd.sh           | aetcd-tests etcd-3.5                 | aetcd (Python), its own tests
-etcd3-python   | quick | etcd3_python.sh    | etcd3-tests etcd-3.5                 | etcd3 (Python), its own tests
-tooz           | quick | tooz.sh            | python-clients                       | tooz (Python) on etcd3gw, its own tests
-cluster        | quick | !cluster.sh        | etcd-3.4                             | etcdctl and a cluster, as in the tutorial
+aetcd          | long  | aetcd.sh           | aetcd-tests etcd-3.5                 | aetcd (Python), its own tests
+etcd3-python   | long  | etcd3_python.sh    | etcd3-tests etcd-3.5                 | etcd3 (Python), its own tests
+tooz           | long  | tooz.sh            | python-clients                       | tooz (Python) on etcd3gw, its own tests
+cluster        | long  | !cluster.sh        | etcd-3.4                             | etcdctl and a cluster, as in the tutorial
 docs           | quick | !docs.sh           | python-sdk node-packages ip etcd-3.5 grpcurl python-protoc | the commands of the README and the guides
-production     | quick | !production.sh     | python-sdk node go java minio        | a secure cluster, from init to a restore
+production     | long  | !production.sh     | python-sdk node go java minio        | a secure cluster, from init to a restore
 schemathesis   | long  | @schemathesis.sh   | python-openapi                       | schemathesis over /openapi.json
-etcd-client    | quick | etcd_client.sh     | etcd-client-tests etcd-3.4           | etcd-client (Rust), its own tests
+etcd-client    | long  | etcd_client.sh     | etcd-client-tests etcd-3.4           | etcd-client (Rust), its own tests
 etcd3gw        | quick | etcd3gw.sh         | python-clients                       | etcd3gw (Python), its own tests
 go             | quick | go.sh              | go-client                            | client v3 and concurrency (Go)
 go-bursts      | quick | !go_bursts.sh      | go-client                            | client v3 (Go), bursts at a follower
