@@ -19,6 +19,7 @@ use etcd_client::pb::{
 use etcd_client::request::{get_prefix, put, then_put, txn, watch_prefix};
 use futures::{StreamExt, stream};
 use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use testkit::{Poller, TIMEOUT};
 use testkit_process::http::exchange;
 use testkit_process::{Cluster, Outcome, Server, client, fresh, quorate, refused};
@@ -435,7 +436,9 @@ async fn assert_corruption_is_shown(server: &Server) {
         let page = page.expect("a response");
         assert!(page.contains(text), "{page}");
     }
-    let hash = client(&server.url).hash_kv(0).await;
+    // Our own client would keep retrying until its timeout.
+    let mut maintenance = MaintenanceClient::new(server.channel().await);
+    let hash = maintenance.hash_kv(HashKvRequest::default()).await;
     let error = hash.expect_err("damaged events").to_string();
     assert!(error.contains("damaged store"), "{error}");
 }
