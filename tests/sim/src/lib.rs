@@ -69,7 +69,7 @@ fn number(name: &str) -> Option<u64> {
 )]
 fn each_seed_produces_unique_reproducible_trace() {
     let mut digests = std::collections::BTreeSet::new();
-    for seed in 0..number("QUORATE_SIM_REPEATED").unwrap_or(1) {
+    for seed in 0..number("QUORATE_SIM_REPEATED").unwrap_or(2) {
         let digest = run::run(seed, false).digest;
         assert_eq!(digest, run::run(seed, false).digest, "seed {seed}");
         assert!(digests.insert(digest), "seed {seed} has another's trace");
