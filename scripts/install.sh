@@ -38,7 +38,7 @@ install_tool() { # TOOL
     # System runtimes and programs.
     curl | openssl) has "$1" || from_system "$1" ;;
     ip) has ip || from_system iproute2 ;;
-    python) has_python || missing "Python 3.14 or later, with its venv module" ;;
+    python) has_python || missing "Python 3.15 or later, with its venv module" ;;
     node) has_node || missing "Node.js 26 or later, with npm" ;;
     java) has_java || missing "JDK 25 or later" ;;
     maven)
@@ -157,7 +157,7 @@ missing() { # WHAT
 }
 
 has_python() {
-    python3 -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 14))' 2>/dev/null
+    python3 -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 15))' 2>/dev/null
 }
 
 has_node() {
