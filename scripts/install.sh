@@ -74,7 +74,10 @@ install_tool() { # TOOL
     etcd-3.6) etcd_36 ;;
     haproxy) has "$1" || from_debian "$1" "$1" || missing HAProxy ;;
     nginx) has nginx || from_conda nginx=1.31.1 nginx || from_debian nginx nginx || missing nginx ;;
-    uwsgi) has uwsgi || install_uwsgi ;;
+    uwsgi)
+        python_environment uwsgi
+        launcher uwsgi "$tools/python-uwsgi/bin/pyuwsgi"
+        ;;
     keycloak) keycloak ;;
     debian-machine) debian_machine ;;
     minio) has minio || from_conda minio-server=2025.01.20.14.49.07 minio || missing MinIO ;;
@@ -239,18 +242,6 @@ libfaketime() {
     fi
     mkdir -p "$tools/lib"
     ln -sf "$(find "$folder" -name libfaketimeMT.so.1 -print -quit)" "$link"
-}
-
-# PyPI only has the source, which takes a minute to compile. The conda-forge build embeds a Python
-# interpreter, so it needs the standard library from exactly the same Python version. There's no
-# build for a Python later than 3.13.
-install_uwsgi() {
-    if from_conda "uwsgi=2.0.31 python=3.13.11"; then
-        launcher uwsgi env "PYTHONHOME=$tools/conda/uwsgi" "$tools/conda/uwsgi/bin/uwsgi"
-    else
-        "$root/scripts/install.sh" python-uwsgi || missing "uWSGI with its plugin for Python"
-        launcher uwsgi "$tools/python-uwsgi/bin/uwsgi"
-    fi
 }
 
 rust_program() { # NAME VERSION
