@@ -115,7 +115,7 @@ def coordination(q: Quorate) -> None:
             save_round(number)
             compute()
             training.arrive_and_wait("worker-1", count=2, round=number, wait=600)
-    except (WaitTimeout, Unavailable):
+    except WaitTimeout, Unavailable:
         training.abort("worker-1 gave up")  # so the other worker fails too
         raise
     # end

@@ -290,7 +290,7 @@ class AsyncQuorate(BaseClient):
             )
         await self._context.close(drain)
 
-    async def __aenter__(self) -> "AsyncQuorate":
+    async def __aenter__(self) -> AsyncQuorate:
         self._channel.check_open()
         self._is_entered = True
         try:

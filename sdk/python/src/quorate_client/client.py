@@ -382,7 +382,7 @@ class Quorate(BaseClient):
         """
         self._runtime.run(self._context.close(drain))
 
-    def __enter__(self) -> "Quorate":
+    def __enter__(self) -> Quorate:
         return self
 
     def __exit__(self, kind: object, error: object, traceback: object) -> None:

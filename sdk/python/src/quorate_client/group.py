@@ -32,7 +32,7 @@ class Group(Blocking["AsyncGroup"]):
     q.group("api").join("10.0.0.7:8080")
     """
 
-    def join(self, value: str) -> "Membership":
+    def join(self, value: str) -> Membership:
         """Join the group, advertising a value such as this client's address.
 
         The client automatically rejoins if it loses its session.
@@ -64,7 +64,7 @@ class AsyncGroup:
         self._channel = context.channel
         self._path = f"groups/{segment(name)}"
 
-    async def join(self, value: str) -> "AsyncMembership":
+    async def join(self, value: str) -> AsyncMembership:
         """Join the group, advertising a value such as this client's address.
 
         The client automatically rejoins if it loses its session.

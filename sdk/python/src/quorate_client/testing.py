@@ -161,7 +161,7 @@ class Member:
             # Closing stdin isn't enough if a forked process has inherited the pipe.
             self._process.communicate(b"stop\n")
 
-    def __enter__(self) -> "Member":
+    def __enter__(self) -> Member:
         return self
 
     def __exit__(self, *error: object) -> None:

@@ -74,10 +74,10 @@ class AsyncioRuntime:
         self._pid = 0
         self._tasks: set[asyncio.Task[object]] = set()
 
-    def waiter(self) -> "AsyncioWaiter":
+    def waiter(self) -> AsyncioWaiter:
         return AsyncioWaiter(self._own_loop())
 
-    def spawn(self, coroutine: Coroutine[Any, Any, object]) -> "AsyncioTask":
+    def spawn(self, coroutine: Coroutine[Any, Any, object]) -> AsyncioTask:
         context = Context()
         context.run(is_background.set, True)
         scope = Scope()
@@ -89,7 +89,7 @@ class AsyncioRuntime:
 
     def exchange(
         self, endpoint: Endpoint, timeout: float, *, is_long: bool
-    ) -> "AsyncioExchange":
+    ) -> AsyncioExchange:
         self._own_loop()
         return AsyncioExchange(self, endpoint, timeout, is_long=is_long)
 

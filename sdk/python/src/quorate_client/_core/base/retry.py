@@ -36,7 +36,7 @@ class Wait(NamedTuple):
     deadline: float
 
     @classmethod
-    def of(cls, runtime: Runtime, seconds: float | None) -> "Wait":
+    def of(cls, runtime: Runtime, seconds: float | None) -> Wait:
         if seconds != 0:
             runtime.check_may_block()
         if seconds is None:

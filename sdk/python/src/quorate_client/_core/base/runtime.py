@@ -59,7 +59,7 @@ class Waiter(Protocol):
 class Task(Protocol):
     """A coroutine running in the background."""
 
-    done: "Event"
+    done: Event
 
     def cancel(self) -> None:
         """Raise `asyncio.CancelledError` at the point where the coroutine is

@@ -120,10 +120,10 @@ class ThreadRuntime:
         finally:
             self.run(items.aclose())
 
-    def waiter(self) -> "ThreadWaiter":
+    def waiter(self) -> ThreadWaiter:
         return ThreadWaiter(self)
 
-    def spawn(self, coroutine: Coroutine[Any, Any, object]) -> "ThreadTask":
+    def spawn(self, coroutine: Coroutine[Any, Any, object]) -> ThreadTask:
         task = ThreadTask(self)
 
         async def main() -> None:
@@ -142,7 +142,7 @@ class ThreadRuntime:
 
     def exchange(
         self, endpoint: Endpoint, timeout: float, *, is_long: bool
-    ) -> "ThreadExchange":
+    ) -> ThreadExchange:
         self._close_expired()
         idle = self.idle[endpoint, is_long]
         return ThreadExchange(self, endpoint, timeout, idle)
@@ -152,7 +152,7 @@ class ThreadRuntime:
             for _, connection in self.idle.pop((endpoint, is_long), ()):
                 connection.close()
 
-    def _own_task(self) -> "ThreadTask":
+    def _own_task(self) -> ThreadTask:
         if not hasattr(self._local, "task"):
             self._local.task = ThreadTask(self)
         return cast(ThreadTask, self._local.task)

@@ -30,7 +30,7 @@ class Service(ABC):
     def __init__(
         self,
         channel: Channel,
-        running: set["Service"],
+        running: set[Service],
         subject: str,
         on_error: OnError | None = None,
     ) -> None:

@@ -55,7 +55,7 @@ class Holder(ABC):
         self._holders: set[Holder] = set()
         self._release_at = inf
 
-    def begin(self, lease: Lease, holders: set["Holder"], limit: float | None) -> None:
+    def begin(self, lease: Lease, holders: set[Holder], limit: float | None) -> None:
         """Join the session's `holders`, which keep the session from being deleted."""
         self.lease = lease
         self.hold_until = inf if limit is None else clock() + limit
@@ -82,7 +82,7 @@ class Holder(ABC):
         self.lose_all([self], reason)
 
     @staticmethod
-    def lose_all(holders: Iterable["Holder"], reason: str) -> None:
+    def lose_all(holders: Iterable[Holder], reason: str) -> None:
         """Signal the holders and cancel any tasks that keep running, but release
         nothing.
         """

@@ -3,7 +3,7 @@
 import dataclasses
 from collections.abc import Mapping
 from functools import lru_cache
-from types import NoneType, UnionType
+from types import NoneType
 from typing import Annotated, Any, Literal, Union, get_args, get_origin, get_type_hints
 
 
@@ -12,7 +12,7 @@ def alternatives(expected: Any) -> list[Any]:
     origin, arguments = get_origin(expected), get_args(expected)
     if origin is Annotated:
         return alternatives(arguments[0])
-    if origin in (Union, UnionType):
+    if origin is Union:
         return [kind for option in arguments for kind in alternatives(option)]
     return [] if expected is NoneType else [expected]
 

@@ -10,7 +10,7 @@ from contextlib import suppress
 from datetime import timedelta
 from enum import Enum
 from pathlib import Path
-from types import NoneType, UnionType
+from types import NoneType
 from typing import Annotated, Any, Literal, Union, get_args, get_origin
 
 from ....errors import ConfigError
@@ -70,7 +70,7 @@ def convert(node: Node, expected: Any) -> Any:
         return node.value()
     if origin is Annotated:
         return to_annotated(node, arguments[0], arguments[1:])
-    if origin in (Union, UnionType):
+    if origin is Union:
         return to_union(node, arguments)
     if not node.is_object():
         if origin in COLLECTIONS and isinstance(node.value(), list):
@@ -210,7 +210,7 @@ def to_collection(node: Node, origin: Any, arguments: tuple[Any, ...]) -> Any:
         kinds = arguments
     if len(kinds) != len(elements):
         raise WrongType(node, arguments)
-    values = list(map(convert, elements, kinds))
+    values = list(map(convert, elements, kinds, strict=True))
     return values if origin is Sequence else origin(values)
 
 

@@ -29,7 +29,7 @@ class Entry(NamedTuple):
     path: str
     value: Any
 
-    def names(self, longest: int, prefix: str = "") -> Iterator["Member"]:
+    def names(self, longest: int, prefix: str = "") -> Iterator[Member]:
         """Yield each normalized field name that this entry could fill, along with the
         remainder. A name may span several segments, so `pool.size` yields both `pool`
         and `poolsize`. The search stops once a name has `longest` characters.
@@ -46,7 +46,7 @@ class Entry(NamedTuple):
             for key, each in value.items():
                 yield from Entry(item, key, each).names(longest, name)
 
-    def readings(self) -> list[list["Member"]]:
+    def readings(self) -> list[list[Member]]:
         """List the map members in this entry, each with all the ways to divide it into
         a map key and a remainder, from the shortest key to the longest.
         """
@@ -78,7 +78,7 @@ class Node:
     entries: list[Entry]
 
     @classmethod
-    def root(cls, name: str, release: Release) -> "Node":
+    def root(cls, name: str, release: Release) -> Node:
         items = release.values | dict.fromkeys(release.hidden, HIDDEN)
         return cls(name, [Entry(key, key, value) for key, value in items.items()])
 
@@ -96,18 +96,18 @@ class Node:
             return {key: node.value() for key, node in self.members().items()}
         return self.entries[0].value
 
-    def element(self, value: Any) -> "Node":
+    def element(self, value: Any) -> Node:
         return Node(f"{self.name}[]", [Entry(self.entries[0].item, "", value)])
 
-    def members(self) -> dict[str, "Node"]:
+    def members(self) -> dict[str, Node]:
         """Return the members of a map of maps, whose keys are single segments."""
         return self._group(readings[0] for readings in self._readings())
 
-    def flat_members(self) -> dict[str, "Node"]:
+    def flat_members(self) -> dict[str, Node]:
         """Return the members of a map of scalars, whose keys are the whole paths."""
         return self._group(readings[-1] for readings in self._readings())
 
-    def model_members(self, fields: list[str]) -> dict[str, "Node"]:
+    def model_members(self, fields: list[str]) -> dict[str, Node]:
         """Return the members of a map of models, whose keys end before a field."""
         wanted = set(map(normalize, fields))
         longest = max(map(len, wanted), default=0)
@@ -136,7 +136,7 @@ class Node:
         keys = set(map(key_before_field, members))
         return self._group(map(choose, members))
 
-    def fields(self, names: list[str]) -> dict[str, "Node"]:
+    def fields(self, names: list[str]) -> dict[str, Node]:
         """Return the fields that have any items, using one pass over the entries."""
         wanted = {name: normalize(name) for name in names}
         longest = max(map(len, wanted.values()), default=0)
@@ -159,7 +159,7 @@ class Node:
             if found[normalized]
         }
 
-    def _field(self, name: str, found: list[Entry]) -> "Node":
+    def _field(self, name: str, found: list[Entry]) -> Node:
         own = [entry for entry in found if not entry.path]
         # If the item `log` isn't an object, it fills the `log` field on its own.
         # `log.level` must then belong to some other field, such as `log_level`.
@@ -170,7 +170,7 @@ class Node:
     def _readings(self) -> list[list[Member]]:
         return [member for entry in self.entries for member in entry.readings()]
 
-    def _group(self, members: Iterable[Member]) -> dict[str, "Node"]:
+    def _group(self, members: Iterable[Member]) -> dict[str, Node]:
         nodes: dict[str, Node] = {}
         for key, entry in members:
             nodes.setdefault(key, Node(f"{self.name}[]", [])).entries.append(entry)

@@ -24,7 +24,7 @@ class Release:
     in_rollout: bool = False
 
     @classmethod
-    def of(cls, document: Mapping[str, Any], *, is_stale: bool) -> "Release":
+    def of(cls, document: Mapping[str, Any], *, is_stale: bool) -> Release:
         items = document.get("items", {})
         revealed = [key for key, item in items.items() if item.get("secret")]
         return cls(
@@ -49,14 +49,14 @@ class Release:
         """
         return bool(self.version) and not (self.is_stale or self.in_rollout)
 
-    def without_secrets(self) -> "Release":
+    def without_secrets(self) -> Release:
         values = {k: v for k, v in self.values.items() if k not in self.secrets}
         return replace(self, values=values)
 
-    def has_content_of(self, other: "Release") -> bool:
+    def has_content_of(self, other: Release) -> bool:
         return (self.version, self.values) == (other.version, other.values)
 
-    def replaces(self, other: "Release") -> bool:
+    def replaces(self, other: Release) -> bool:
         """Return whether this copy supersedes `other`.
 
         A stale copy has to be newer than `other` to supersede it.

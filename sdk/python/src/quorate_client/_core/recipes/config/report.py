@@ -56,7 +56,7 @@ class Reporter(Service):
         # The last result that a member stored or rejected in the current session.
         self._settled = self.result
 
-    def for_child(self) -> "Reporter":
+    def for_child(self) -> Reporter:
         """Create the reporter for a forked child.
 
         The parent is still alive, so the child switches to a numbered name immediately.
