@@ -21,6 +21,7 @@
     <dependency>
       <groupId>io.etcd</groupId>
       <artifactId>jetcd-core</artifactId>
+      <!-- 0.8.8 depends on vertx-grpc 4.5.32, which Maven fails to find in Central. -->
       <version>0.8.7</version>
     </dependency>
     <dependency>
