@@ -56,16 +56,23 @@ async fn isolated_leader_is_replaced_and_rejoins_as_follower() {
 /// the leader shouldn't change.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_survives_partition_from_one_follower() {
-    let run = Run::start("bridge", 3, 0, &[]).await;
+    let run = Run::start("bridge", 3, 0, &[LONG_ELECTION_TIMEOUT]).await;
     let leader = run.cluster.leader().await;
+    let before = leadership(&run, leader).await;
     let cut_off = (leader + 1) % 3;
     run.cluster.network.set(leader, cut_off, Condition::Cut);
     run.cluster.network.set(cut_off, leader, Condition::Cut);
-    run.sleep(ISOLATION / 2).await;
+    run.sleep(ISOLATION).await;
     run.progress(50).await;
     run.cluster.network.heal();
-    let leader = run.cluster.leader().await;
     run.caught_up(cut_off, leader).await;
+    for member in 0..3 {
+        assert_eq!(
+            leadership(&run, member).await,
+            before,
+            "term and leader at member {member}, after the link is restored"
+        );
+    }
     run.finish().await;
 }
 
