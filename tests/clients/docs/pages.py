@@ -169,6 +169,17 @@ PROGRAMS = {
     "js": ("program.mjs", "node", "const runJob = console.log;"),
 }
 
+# The snippets that are meant to run until they're stopped, each identified by its page
+# and a piece of its code. Later snippets on the page don't continue from them.
+RUNS_FOREVER = {
+    ("docs/recipes/queue.md", "stopped.wait()"),
+    ("sdk/python/README.md", "while not stopped.wait(1):"),
+    ("sdk/python/README.md", "await stopped.wait()"),
+    # A configuration subscription keeps Node.js running.
+    ("sdk/typescript/README.md", "await q.config("),
+    ("sdk/typescript/README.md", "for (;;)"),
+}
+
 # Substring replacements to apply to commands. They take care of placeholders, paths,
 # and commands that would otherwise run until they're stopped.
 ALONE = "--name n1 --data-dir $(mktemp -d)"

@@ -18,8 +18,9 @@ own setup.
 - In a block without a language, lines starting with `$ ` are commands and the rest is
   output.
 - Python and JavaScript blocks use the SDKs in the clone, and each block continues from
-  the previous one. If the last line is a `Prints TEXT` comment, the program must exit
-  after printing that text.
+  the previous one. The program must exit successfully, unless it's listed in
+  RUNS_FOREVER, in which case it must keep running until we send SIGTERM. If the last
+  line is a `Prints TEXT` comment, the output must end with that text.
 
 Commands are skipped if they start with one of the keys in NOT_RUN. When we run every
 page, any unused entry in pages.py counts as a failure. Requires root or unprivileged
@@ -35,13 +36,15 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
-from pages import FILES, INSTEAD, NOT_RUN, PROGRAMS, SETTINGS
+from pages import FILES, INSTEAD, NOT_RUN, PROGRAMS, RUNS_FOREVER, SETTINGS
 
 ROOT = Path(__file__).resolve().parents[3]
 GUIDES = sorted(str(page.relative_to(ROOT)) for page in (ROOT / "docs").rglob("*.md"))
 PAGES = ["README.md", "examples/README.md", "sdk/python/README.md", "sdk/typescript/README.md", *GUIDES]
 AS_ROOT = ["--map-root-user"] if os.geteuid() else []
 COMMAND_SECONDS_MAX = 120
+# The exit status of `timeout` when it had to stop the command.
+TIMED_OUT = 124
 END = "-- end of the command, with status "
 
 # When a reader follows the docs, a stream runs until they stop it, and a member runs
@@ -76,7 +79,7 @@ member() {
 quorate() { case ${1:-} in -*|'') member "$@" ;; *) command quorate "$@" ;; esac; }
 """
 STATUS = "-- HTTP "
-# Keys of SETTINGS, INSTEAD, and NOT_RUN that have matched something.
+# Keys of SETTINGS, INSTEAD, NOT_RUN, and RUNS_FOREVER that have matched something.
 USED = set()
 
 
@@ -293,28 +296,31 @@ class Scene:
         self.known.update({part: real for part, real in zip(parts, matched.groups()) if re.fullmatch(ID, part) or part in tokens})
 
     def run_program(self, shell, language, text):
-        """Run a snippet after appending it to the page's earlier snippets.
-
-        The resulting program may keep running until we stop it.
-        """
+        """Run a snippet after appending it to the page's earlier snippets."""
         name, command, prelude = PROGRAMS[language]
-        if "SIGTERM" in text:
-            # If the snippet is a complete service, we run it separately. Otherwise, it
-            # would swallow the signal that's meant to stop later snippets.
+        forever = {(page, code) for page, code in RUNS_FOREVER if page == self.page and code in text}
+        USED.update(forever)
+        if forever and "SIGTERM" in text:
+            # A complete service runs on its own, since it doesn't continue from the
+            # earlier snippets.
             program = prelude + "\n" + text
         else:
-            program = self.programs[language] = self.programs.get(language, prelude) + "\n" + text
+            program = self.programs.get(language, prelude) + "\n" + text
+        if not forever:
+            self.programs[language] = program
         (Path(shell.folder.name) / name).write_text(program)
         before = shell.sessions()
         shown = re.search(r"\n(?:#|//) Prints (.+)\Z", text)
-        output, status = shell.run(f"{command} {name}" if shown else f"timeout 5 {command} {name}")
+        output, status = shell.run(f"timeout 5 {command} {name}" if forever else f"{command} {name}")
         # A killed program keeps its claims until its session expires. A human reader is
         # slow enough that the sessions expire on their own, but we have to delete them
         # ourselves.
         for session in shell.sessions() - before:
             shell.run(f"curl -X DELETE localhost:2379/v1/sessions/{session}")
         self.count += 1
-        if status not in {0, 124} or "Traceback" in output:
+        if forever and status == 0:
+            raise Failure(f"{text}\n--- exits, although it's listed in RUNS_FOREVER\n{output}")
+        if status != (TIMED_OUT if forever else 0) or "Traceback" in output:
             raise Failure(f"{text}\n--- ends with status {status}\n{output}")
         if shown and not output.rstrip().endswith(shown[1]):
             raise Failure(f"{text}\n--- shows\n{output}")
@@ -347,7 +353,7 @@ def scenes(page):
 
 def unused_entries():
     """Returns a failure for each unused entry in pages.py."""
-    keys = [key for table in (SETTINGS, INSTEAD, NOT_RUN) for key in table if key not in USED]
+    keys = [key for table in (SETTINGS, INSTEAD, NOT_RUN, RUNS_FOREVER) for key in table if key not in USED]
     keys += [page for page in FILES if page not in PAGES]
     return [f"pages.py: no page uses {key!r}" for key in keys]
 
