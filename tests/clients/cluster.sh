@@ -104,7 +104,10 @@ for writer in 1 2 3; do
     soon OK at "$writer" put "by-$writer" "value-$writer"
     for reader in 1 2 3; do expect "value-$writer" at "$reader" get "by-$writer" --print-value-only; done
 done
-soon '' curl -sf -o /dev/null -X PUT "http://$(address 2)/v1/kv/rest" --data-binary through-rest
+put_through_rest() {
+    curl -sSf -o /dev/null -X PUT "http://$(address 2)/v1/kv/rest" --data-binary through-rest && echo OK
+}
+soon OK put_through_rest
 expect through-rest at 3 get rest --print-value-only
 soon 1 leaders
 expect_in "http://$(address 3) is healthy" ctl endpoint health --cluster
