@@ -43,6 +43,9 @@ class Request:
     status: int | None = None
     is_open: bool = True  # True until the connection is closed or reused.
     arrival: float = field(default_factory=time.monotonic)
+    forwarded: float | None = None  # When the proxy sent it to the member.
+    finished: float | None = None  # When the response began or the connection closed.
+    is_on_reused_connection: bool = False
 
     def encode(self):
         fields = "".join(f"{name}: {value}\r\n" for name, value in self.headers.items())
@@ -286,14 +289,17 @@ class _Connection:
             body = await self._reader.readuntil(b"0\r\n\r\n")
         else:
             body = await self._reader.readexactly(int(headers.get("content-length", 0)))
+        request = Request(self._member, line.rsplit(" ", 1)[0], headers, body)
         if self._request:
             self._request.is_open = False
-        self._request = Request(self._member, line.rsplit(" ", 1)[0], headers, body)
-        return self._request
+            request.is_on_reused_connection = True
+        self._request = request
+        return request
 
     async def forward(self, request):
         if self._is_severed:
             return
+        request.forwarded = time.monotonic()
         if not self._upstream:
             port = self._member.port
             responses, self._upstream = await asyncio.open_connection("127.0.0.1", port)
@@ -302,6 +308,7 @@ class _Connection:
 
     def respond(self, data):
         if status := re.match(rb"HTTP/1.1 (\d+)", data):
+            self._request.finished = time.monotonic()
             self._request.status = int(status[1])
         self._writer.write(data)
 
@@ -324,6 +331,7 @@ class _Connection:
         self._writer.close()
         if self._request:
             self._request.is_open = False
+            self._request.finished = self._request.finished or time.monotonic()
 
     def _is_session_stream(self):
         request = self._request

@@ -8,6 +8,7 @@ from quorate_harness import eventually
 
 from harness.following import await_report, follow, roll_out, stand_in
 from harness.proxy import Action
+from harness.trials import StallWatch, run_trial
 
 REPORT = "PUT .*/clients/"
 
@@ -46,20 +47,29 @@ def test_report_indicates_whether_client_uses_health_check(
 
 
 def test_close_sends_final_report(each_sdk, api):
+    """The report is slow, and `close` has to wait up to 3 s for it."""
+    delay = 0.5
+
     def scenario(client, proxy):
-        def is_no_failure(name):
+        def trial(number):
+            name = f"shop{number}/{client.driver.sdk}"
             api.publish({"size": 1}, name)
             with stand_in(api, name):
                 roll_out(api, name, {"size": 2})
-            proxy.inject(Action.SLOW, f"PUT .*/{name}/clients/", skip=1, seconds=0.5)
-            client.reopen()
-            client.config(set=name).expect("ready", version=2)
-            client.close()
+            reports = f"PUT .*/{name}/clients/"
+            proxy.inject(Action.SLOW, reports, skip=1, seconds=delay)
+            with StallWatch(client, proxy) as stalls:
+                client.config(set=name).expect("ready", version=2)
+                closing = client.do("close", drain=0)
+                closed = closing.expect("closed")["at"] / 1000
             api.expect(f"configs/{name}/clients", {"items.count": 0})
-            return api.get(f"configs/{name}/rollout")["state"] == "running"
+            state = api.get(f"configs/{name}/rollout")["state"]
+            # A stall can't explain giving up early.
+            if state != "running" and closed - closing.began > 2.9:
+                stalls.excuse(slack=3 - delay)
+            assert state == "running"
 
-        # Try several times, because a machine stall can last longer than `close` waits.
-        assert any(is_no_failure(f"shop{n}/{client.driver.sdk}") for n in range(3))
+        run_trial(trial, client)
 
     each_sdk(scenario)
 

@@ -1,12 +1,13 @@
 """Tests that a timeout doesn't move the client while keepalives are running.
 
 Every SDK runs every scenario. A machine stall can cause a hedge or an extra timeout, so
-the scenarios get several tries.
+a scenario may need several tries.
 """
 
 from harness.holding import hold_with_stream
 from harness.proxy import SESSION_STREAM, Action
 from harness.routing import attempts
+from harness.trials import Disturbed, StallWatch, run_trial
 
 TRIES = 5
 
@@ -15,44 +16,58 @@ def test_requests_avoid_stalled_member_until_next_keepalive(each_sdk):
     """The member confirms keepalives, but stalls on counter writes."""
 
     def scenario(client, proxy):
-        def stays(name):
-            hold_with_stream(client, proxy, name)
-            stream = proxy.await_success(SESSION_STREAM)
-            member = stream.member
-            states = client.opening.unread("state")
-            logged = len(client.log())
+        def trial(number):
+            with StallWatch(client, proxy) as stalls:
+                hold_with_stream(client, proxy, f"{client.driver.sdk}-{number}")
+                stream = proxy.await_success(SESSION_STREAM)
+                member = stream.member
+                states = client.opening.unread("state")
+                logged = len(client.log())
 
-            stall = proxy.outage(Action.HANG, "counters", member=member)
-            first, second = attempts(client, proxy), attempts(client, proxy)
-            stall.end()
-            keepalive = proxy.await_success("keepalive", len(proxy.requests))
-            # The proxy sees the confirmation before the client does.
-            has_returned = any(attempts(client, proxy) == [member] for _ in range(20))
-            return (
-                first[0] is member
-                and second == first[1:]
-                and keepalive.member is member
-                and has_returned
-                and stream.is_open
-                and client.opening.unread("state") == states
-                and proxy.address(member) not in client.log()[logged:]
-            )
+                since = len(proxy.requests)
+                stall = proxy.outage(Action.HANG, "counters", member=member)
+                first, second = attempts(client, proxy), attempts(client, proxy)
+                stall.end()
+                was_renewed = bool(proxy.matching("keepalive", since))
+                keepalive = proxy.await_success("keepalive", len(proxy.requests))
+                # The proxy sees the confirmation before the client does.
+                has_returned = any(
+                    attempts(client, proxy) == [member] for _ in range(20)
+                )
+            checks = {
+                "starts at the member": first[0] is member,
+                "shares the detour": second == first[1:],
+                "keeps its keepalives there": keepalive.member is member,
+                "returns after the keepalive": has_returned,
+                "keeps its stream": stream.is_open,
+                "keeps its state": client.opening.unread("state") == states,
+                "logs nothing": proxy.address(member) not in client.log()[logged:],
+            }
+            if not all(checks.values()):
+                if was_renewed:
+                    raise Disturbed("a keepalive may have ended the detour early")
+                stalls.excuse(slack=3)
+            assert all(checks.values()), checks
 
-        assert any(stays(f"{client.driver.sdk}-{number}") for number in range(TRIES))
+        run_trial(trial, client)
 
     each_sdk(scenario, ttl=None)
 
 
 def test_member_rate_limit_does_not_trigger_failover(each_sdk):
-    def scenario(client, proxy):
-        def stays():
-            proxy.inject(
-                Action.FAIL, "counters", status=429, code="rate-limited", retryable=True
-            )
-            members = attempts(client, proxy)
-            return members == [members[0]] * 2
+    problem = {"code": "rate-limited", "retryable": True}
 
-        assert any(stays() for _ in range(TRIES))
+    def scenario(client, proxy):
+        def trial(_number):
+            with StallWatch(client, proxy) as stalls:
+                attempts(client, proxy)  # A driver's first call is slow.
+                proxy.inject(Action.FAIL, "counters", status=429, **problem)
+                members = attempts(client, proxy)
+            if members != [members[0]] * 2:
+                stalls.excuse(slack=3)
+            assert members == [members[0]] * 2
+
+        run_trial(trial, client)
 
     each_sdk(scenario)
 

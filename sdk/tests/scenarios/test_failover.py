@@ -5,6 +5,7 @@ from quorate_harness import eventually
 
 from harness.driver import data
 from harness.proxy import SESSION_STREAM, Action
+from harness.trials import Disturbed, StallWatch, run_trial
 
 
 def test_all_waiting_calls_fail_over_from_paused_member(connect, api, proxy):
@@ -83,15 +84,23 @@ def test_closed_idle_connection_does_not_trigger_failover(each_sdk):
     def scenario(client, proxy):
         name = client.driver.sdk
 
-        def stays():
-            value = client.do("counter_add", name=name, by=1).expect("counter")["value"]
-            since = len(proxy.requests)
-            proxy.inject(Action.DROP_REQUEST, "counters")
-            client.do("counter_add", name=name, by=1).expect("counter", value=value + 1)
-            return len({each.member for each in proxy.requests[since:]}) == 1
+        def add():
+            return client.do("counter_add", name=name, by=1).expect("counter")["value"]
 
-        # Retry, because a machine stall can cause a failover.
-        assert any(stays() for _ in range(5))
+        def trial(_number):
+            with StallWatch(client, proxy) as stalls:
+                value = add()
+                since = len(proxy.requests)
+                drop = proxy.inject(Action.DROP_REQUEST, "counters")
+                assert add() == value + 1
+            if not drop.hits[0].is_on_reused_connection:
+                raise Disturbed("the connection hadn't returned to the pool yet")
+            members = {each.member for each in proxy.requests[since:]}
+            if len(members) != 1:
+                stalls.excuse(slack=3)
+            assert len(members) == 1
+
+        run_trial(trial, client)
 
     each_sdk(scenario)
 

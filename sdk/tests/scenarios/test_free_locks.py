@@ -4,12 +4,13 @@ A caller that gets `LockHeld` skips its work and counts on the holder to do it. 
 scenario runs against every SDK.
 """
 
-import time
+import json
 
 import pytest
 from quorate_harness import eventually
 
 from harness.proxy import SESSION_STREAM, Action
+from harness.trials import Disturbed, StallWatch, run_trial
 
 CLAIM = "PUT .*/(claims|candidates)/"
 
@@ -61,29 +62,46 @@ def test_try_behind_unanswered_claim_returns_unavailable(each_sdk, kind):
 
 
 @each_kind
-def test_waiter_acquires_lock_despite_missed_grant_event(each_sdk, connect, kind):
-    rival = connect("rival")
-    wait = 4
+def test_waiter_acquires_lock_despite_missed_grant_event(
+    each_sdk, connect, new_proxy, kind
+):
+    """The stream is blocked, so only the waiter's final try can reveal the grant."""
+    rival_proxy = new_proxy()
+    rival = connect("rival", via=rival_proxy)
+
+    def is_released(name):
+        claims = rf"/{name}(-2)?/(claims|candidates)/"
+        paths = {"PUT": set(), "DELETE": set()}
+        for request in rival_proxy.matching(f"^(PUT|DELETE) .*{claims}"):
+            method, path = request.line.split("?")[0].split()
+            if method == "PUT" or request.status in (200, 204, 404):
+                paths[method].add(path)
+        return paths["PUT"] and paths["PUT"] <= paths["DELETE"]
 
     def scenario(client, proxy):
-        def is_decided():
+        def trial(_number):
             held = rival.do(kind, **fields(kind, client)).held()
             since = len(proxy.requests)
-            waiter = client.do(kind, wait=wait, **fields(kind, client))
 
             def is_queued():
                 return any(each.status == 202 for each in proxy.matching(CLAIM, since))
 
-            eventually(lambda: is_queued() or waiter.unread("error"), "a queued claim")
-            held.release()
-            was_free = time.time() < waiter.began + wait - 1
-            event = eventually(lambda: waiter.unread("held", "error"), "the outcome")[0]
-            assert not (was_free and event.get("error") == "LockHeld"), event
-            return event["is"] == "held"
+            with StallWatch(client, proxy) as stalls:
+                waiter = client.do(kind, wait=4, **fields(kind, client))
+                eventually(lambda: is_queued() or waiter.unread("error"), "a claim")
+                held.release()
+                # `release` may return before a member has confirmed it.
+                eventually(lambda: is_released(client.driver.sdk), "the release")
+                early = [json.loads(each.body) for each in proxy.matching(CLAIM, since)]
+                event = waiter.outcome("held")
+            if event["is"] == "error":
+                if not all(claim.get("keep_position") for claim in early):
+                    raise Disturbed("the final try came before the release")
+                if event["error"] == "Unavailable":
+                    stalls.excuse(slack=1)  # The final try only gets 1 s.
+            assert event["is"] == "held", event
 
         proxy.outage(Action.HANG, SESSION_STREAM)
-        # Retry, because a machine stall can delay the release or the waiter's final
-        # try.
-        assert any(is_decided() for _ in range(3))
+        run_trial(trial, client)
 
     each_sdk(scenario)

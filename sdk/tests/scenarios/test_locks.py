@@ -2,9 +2,12 @@
 
 import os
 import signal
+import time
 
 import pytest
 from quorate_harness import TIMEOUT, Process, eventually
+
+from harness.trials import Disturbed, run_trial
 
 
 def test_fencing_token_equals_key_create_revision(connect, api):
@@ -87,9 +90,16 @@ def test_acquire_and_release_need_two_requests(each_sdk):
             client.hold(client.driver.sdk).release()
             return [request.line.split()[0] for request in proxy.requests[since:]]
 
-        # Retry, because the first cycle opens the session, and a machine stall makes
-        # the client open the session stream.
-        assert any(methods_of_a_cycle() == ["PUT", "DELETE"] for _ in range(10))
+        def trial(_number):
+            began = time.monotonic()
+            methods_of_a_cycle()  # This opens the session.
+            methods = methods_of_a_cycle()
+            # A lock that's held for 1 s opens the session stream.
+            if methods != ["PUT", "DELETE"] and time.monotonic() - began >= 1:
+                raise Disturbed("a lock may have been held for 1 s")
+            assert methods == ["PUT", "DELETE"]
+
+        run_trial(trial, client)
 
     each_sdk(scenario)
 

@@ -7,12 +7,14 @@ successor holds the lock.
 
 import signal
 import time
+from contextlib import ExitStack
 
 import pytest
 from quorate_harness import eventually
 
 from harness.holding import hold_with_stream, session_of
 from harness.proxy import SESSION_STREAM, Action
+from harness.trials import Disturbed, StallWatch, run_trial
 
 
 def hold_at(member, cluster, client, proxy, name):
@@ -102,10 +104,12 @@ def test_default_holder_survives_8_second_cluster_restart(
     def is_renewed(proxy, since):
         return any(each.status == 200 for each in proxy.matching("keepalive", since))
 
-    def all_survive(attempt):
+    def trial(number):
         names = {
-            proxy: f"{each.driver.sdk}-{attempt}" for proxy, each in clients.items()
+            proxy: f"{each.driver.sdk}-{number}" for proxy, each in clients.items()
         }
+        # The sessions open after this point, so none has an earlier deadline.
+        deadline = time.monotonic() + 20
         calls = {proxy: clients[proxy].do("lock", name=names[proxy]) for proxy in names}
         waiters = {}
         for proxy, name in names.items():
@@ -118,15 +122,26 @@ def test_default_holder_survives_8_second_cluster_restart(
         time.sleep(8)
         since = {proxy: len(proxy.requests) for proxy in names}
         cluster.start()
-        eventually(
-            lambda: all(
-                calls[proxy].unread("lost") or is_renewed(proxy, since[proxy])
-                for proxy in names
-            ),
-            "a keepalive of each holder",
-        )
-        if any(call.unread("lost") for call in calls.values()):
-            return False
+        # A keepalive may be backing off for up to 1 s when the members return.
+        slack = deadline - time.monotonic() - 1
+        with ExitStack() as stack:
+            stalls = {
+                proxy: stack.enter_context(StallWatch(client, proxy))
+                for proxy, client in clients.items()
+            }
+            eventually(
+                lambda: all(
+                    calls[proxy].unread("lost") or is_renewed(proxy, since[proxy])
+                    for proxy in names
+                ),
+                "a keepalive of each holder",
+            )
+        lost = [proxy for proxy, call in calls.items() if call.unread("lost")]
+        for proxy in lost:
+            if slack < 2:
+                raise Disturbed(f"the members returned with {slack:.1f} s to spare")
+            stalls[proxy].excuse(slack)
+        assert not [names[proxy] for proxy in lost]
         for proxy, held in calls.items():
             holder = api.get(f"locks/{names[proxy]}")["holder"]
             assert holder["token"] == held.token
@@ -135,11 +150,8 @@ def test_default_holder_survives_8_second_cluster_restart(
             assert not waiters[proxy].unread("held")
             held.release()
             waiters[proxy].held()
-        return True
 
-    # Retry, because on a stalled machine the members take longer to start, which
-    # extends the outage.
-    assert any(map(all_survive, range(3)))
+    run_trial(trial, *clients.values())
 
 
 def test_holder_loses_lock_without_quorum(connect, cluster):

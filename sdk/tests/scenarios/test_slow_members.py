@@ -1,7 +1,7 @@
 """Test that clients don't treat a slow member as dead.
 
-Every scenario runs against every SDK and gets several tries, because a machine stall
-can use up the remaining time.
+Every scenario runs against every SDK and may need several tries, because a machine
+stall can use up the remaining time.
 """
 
 import time
@@ -11,6 +11,7 @@ from quorate_harness import eventually
 
 from harness.proxy import Action
 from harness.routing import attempts
+from harness.trials import StallWatch, run_trial
 
 # One 300 ms round trip each for TCP, TLS, the request, and the quorum.
 DISTANT_SECONDS = 1.2
@@ -40,15 +41,20 @@ def test_startup_prefers_slow_member_over_cache(each_sdk, api, tmp_path):
 
 def test_slow_release_causes_no_failover(each_sdk):
     def scenario(client, proxy):
-        client.pin_session()
         proxy.outage(Action.SLOW, "DELETE .*claims", seconds=DISTANT_SECONDS)
 
-        def stays(name):
-            client.hold(name).release()
-            client.hold(name)
-            return len({each.member for each in proxy.matching(f"locks/{name}")}) == 1
+        def trial(number):
+            name = f"{client.driver.sdk}-{number}"
+            with StallWatch(client, proxy) as stalls:
+                client.pin_session()
+                client.hold(name).release()
+                client.hold(name)
+            members = {each.member for each in proxy.matching(f"locks/{name}")}
+            if len(members) != 1:
+                stalls.excuse(slack=3 - DISTANT_SECONDS)
+            assert len(members) == 1
 
-        assert any(stays(f"{client.driver.sdk}-{number}") for number in range(TRIES))
+        run_trial(trial, client)
 
     each_sdk(scenario)
 
@@ -61,10 +67,15 @@ def test_slow_response_extends_next_timeout(each_sdk):
             proxy.inject(Action.SLOW, "counters", seconds=seconds)
             return len(attempts(client, proxy))
 
-        def is_sent_once():
-            return attempts_with_delay(2) == 1 and attempts_with_delay(4.5) == 1
+        def trial(_number):
+            with StallWatch(client, proxy) as stalls:
+                attempts(client, proxy)  # A driver's first call is slow.
+                counts = [attempts_with_delay(2), attempts_with_delay(4.5)]
+            if counts != [1, 1]:
+                stalls.excuse(slack=1)
+            assert counts == [1, 1]
 
-        assert any(is_sent_once() for _ in range(TRIES))
+        run_trial(trial, client)
 
     each_sdk(scenario)
 
