@@ -15,7 +15,6 @@
 //! keyspaces/K/vN           the manifest, an `sfa` archive
 //! keyspaces/K/tables/T     a table, an `sfa` archive
 //!
-//! archive          = sections toc "SFA!" 01 00 toc_checksum:u128 toc_offset:u64 toc_length:u64
 //! section "tables" = levels:u8 (runs:u8 (tables:u32 (T:u64 00 checksum:u128 seqno:u64)*)*)*
 //! checksum         = XXH3 of the entire file being referenced (manifest N or table T)
 //! ```
@@ -35,9 +34,6 @@ const FORMAT: u8 = 3;
 
 /// The keyspace of the first partition. fjall numbers keyspaces in the order they were created.
 const LIVE_KEYSPACE: usize = 1;
-
-/// The number of bytes that follow an archive's table of contents.
-const TRAILER_BYTES: usize = 38;
 
 /// How much we read at a time when computing a checksum.
 const BUFFER_BYTES: usize = 64 * 1024;
@@ -63,8 +59,9 @@ impl TableFile {
 ///
 /// The time this takes depends on the number of tables, not on their size.
 pub(super) fn prepare(store: &Path) -> Result<(), Fault> {
+    // fjall would reject a missing or truncated table too, but without saying which one.
     for table in tables(store)? {
-        read(&table.path, check_table_of_contents)?;
+        read(&table.path, |file| open_archive(&file))?;
     }
     // Fully verify fjall's own tables. They're small, and they list the keyspaces that fjall will
     // keep.
@@ -214,7 +211,7 @@ fn read_manifest(keyspace: &Path) -> Result<(PathBuf, Vec<TableFile>), Fault> {
     let path = keyspace.join(format!("v{number}"));
     let tables = read(&path, |mut file| {
         check_hash(&file, checksum)?;
-        let archive = sfa::Reader::from_reader(&mut file).map_err(io::Error::other)?;
+        let archive = open_archive(&file)?;
         let section = archive.toc().section(b"tables");
         let offset = section.ok_or(ErrorKind::InvalidData)?.pos();
         let mut content = Vec::new();
@@ -241,21 +238,13 @@ fn decode_tables(keyspace: &Path, mut section: &[u8]) -> io::Result<Vec<TableFil
     Ok(tables)
 }
 
-/// Verifies the checksum of an archive's table of contents.
-///
-/// `sfa` verifies the same checksum, but only after allocating memory based on the section count,
-/// so a bad count would abort the process.
-fn check_table_of_contents(mut file: File) -> io::Result<()> {
-    let end = file.metadata()?.len().saturating_sub(TRAILER_BYTES as u64);
-    file.seek(SeekFrom::Start(end))?;
-    let trailer: [u8; TRAILER_BYTES] = read_array(&file)?;
-    let fields = trailer.strip_prefix(b"SFA!\x01\x00");
-    let mut fields = fields.ok_or(ErrorKind::InvalidData)?;
-    let checksum = fields.get_u128_le();
-    let start = fields.get_u64_le();
-    require(start < end)?;
-    file.seek(SeekFrom::Start(start))?;
-    check_hash(file.take(end - start), checksum)
+/// Reads an archive's table of contents, which `sfa` verifies.
+fn open_archive(file: &File) -> io::Result<sfa::Reader> {
+    sfa::Reader::from_reader(&mut BufReader::new(file)).map_err(|error| match error {
+        // Seeking fails with `InvalidInput` if the file is too short or an offset is corrupt.
+        sfa::Error::Io(error) if error.kind() != ErrorKind::InvalidInput => error,
+        _ => ErrorKind::InvalidData.into(),
+    })
 }
 
 fn check_hash(content: impl Read, expected: u128) -> io::Result<()> {
