@@ -10,7 +10,8 @@
 //! the check, it can only fail because of something its rule computes. Rules are written by
 //! tenants, so the evaluator limits how much work and memory a rule can use.
 //!
-//! We don't use datalogic-rs because the versions that support a budget require a newer Rust.
+//! We don't use a JsonLogic library such as datalogic-rs, because stored flags must keep giving the
+//! results in `docs/reference/flagd.md`, which follow flagd's server where evaluators disagree.
 //! `tests/clients/node/flags.test.mjs` compares our evaluator with flagd's.
 
 mod budget;
