@@ -6,6 +6,7 @@ mod counters;
 mod groups;
 mod queues;
 mod schedules;
+mod stored_keys;
 
 use bytes::Bytes;
 use model::{KeyRange, KeyValue, LeaseId, Revision};

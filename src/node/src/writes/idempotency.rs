@@ -197,6 +197,14 @@ mod tests {
         }
     }
 
+    #[test]
+    fn response_key_matches_released_data() {
+        assert_eq!(
+            once("alice", "request", 0).record,
+            "/ns/_requests/2bd806c97f0e00af1a1fc3328fa763a9/1f58b9145b24d108d7ac38887338b3ea"
+        );
+    }
+
     #[tokio::test]
     async fn stored_responses_are_spread_across_bounded_leases() {
         let directory = tempfile::tempdir().unwrap();

@@ -2,6 +2,7 @@
 //! trip through their encoding.
 
 use super::*;
+use crate::metadata::{alarm, auth_record, cluster_record, downgrade, revision_gaps, superseded};
 
 fn keys() -> Vec<Bytes> {
     [
@@ -34,6 +35,53 @@ fn kv(key: &Bytes) -> KeyValue {
 #[test]
 fn format_number_matches_release_0_1() {
     assert_eq!(MAGIC, b"quorate\x07"[..]);
+}
+
+/// A fixture can't show that a prefix has changed unless it has a record under that prefix.
+#[test]
+fn key_prefixes_match_released_data() {
+    let lease = LeaseId::new(7);
+    let keys: [(Bytes, &[u8]); _] = [
+        (MAGIC_KEY, b"\x00"),
+        (HEAD_KEY, b"\x01"),
+        (MEMBERSHIP_KEY, b"\x02"),
+        (HISTORY_BYTES_KEY, b"\x03"),
+        (lease_key(lease), b"\x10\0\0\0\0\0\0\0\x07"),
+        (attachment_key(lease, b"k"), b"\x11\0\0\0\0\0\0\0\x07k"),
+        (metadata_key(b"k"), b"\x12k"),
+        (quota_account_key(b"k"), b"\x13k"),
+        (key_count_key(b"k"), b"\x14k"),
+        (current_key(b"k"), b"\x20k"),
+        (CURSOR_KEY, b"\x28"),
+        (
+            history_key(b"k", Revision::new(7)),
+            b"\x30k\0\0\0\0\0\0\0\0\0\x07",
+        ),
+        (Bytes::from_static(LOG_START), b"\x40"),
+    ];
+    for (key, released) in keys {
+        assert_eq!(key, released);
+    }
+}
+
+#[test]
+fn metadata_names_match_released_data() {
+    for (name, released) in [
+        (alarm::PREFIX, "alarm/"),
+        (auth_record::DISABLED, "auth/disabled"),
+        (auth_record::ROLES, "auth/role/"),
+        (auth_record::STORE, "auth/store"),
+        (auth_record::TOKENS, "auth/token/"),
+        (auth_record::USERS, "auth/user/"),
+        (cluster_record::REMOVED, "removed/"),
+        (cluster_record::SUCCEEDED, "succeeded/"),
+        (cluster_record::TICKET_KEY, "ticket-key"),
+        (downgrade::NAME, "downgrade/target"),
+        (revision_gaps::GAPS, "revision-gaps"),
+        (superseded::SUPERSEDED, "superseded-sessions"),
+    ] {
+        assert_eq!(str::from_utf8(name), Ok(released));
+    }
 }
 
 #[test]

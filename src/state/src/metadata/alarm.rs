@@ -10,7 +10,7 @@ use crate::metadata::{Metadata, MetadataTable};
 
 /// The name prefix for alarm entries. The rest of the name is the alarm's kind and member, and the
 /// value records where the alarm came from.
-const PREFIX: &[u8] = b"alarm/";
+pub(crate) const PREFIX: &[u8] = b"alarm/";
 
 /// The kinds of alarms that are active. We keep them decoded because every command checks them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -7,14 +7,14 @@ use crate::Fault;
 use crate::metadata::{METADATA_NAME_BYTES_MAX, Metadata, MetadataTable};
 
 /// The prefix of the entries for removed members. It's followed by the member's name.
-const REMOVED: &[u8] = b"removed/";
+pub(crate) const REMOVED: &[u8] = b"removed/";
 
 /// The prefix of the entries for this cluster's predecessors. It's followed by the predecessor's
 /// cluster ID.
-const SUCCEEDED: &[u8] = b"succeeded/";
+pub(crate) const SUCCEEDED: &[u8] = b"succeeded/";
 
 /// The name of the entry that holds the key for stream tickets.
-const TICKET_KEY: &[u8] = b"ticket-key";
+pub(crate) const TICKET_KEY: &[u8] = b"ticket-key";
 
 /// Returns the ID of the member with this name, if an operator has removed it.
 pub(crate) fn removed(metadata: &Metadata, name: &str) -> Option<MemberId> {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::metadata::{Metadata, MetadataTable};
 
-const NAME: &[u8] = b"downgrade/target";
+pub(crate) const NAME: &[u8] = b"downgrade/target";
 
 pub(crate) fn target(metadata: &Metadata) -> Option<Bytes> {
     metadata.get(NAME).cloned()

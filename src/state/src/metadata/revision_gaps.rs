@@ -7,7 +7,7 @@ use crate::metadata::{Metadata, MetadataTable};
 
 /// The name of the entry that lists the gaps, oldest first. Each gap is two big-endian revisions:
 /// the last one before the jump, and the floor.
-const GAPS: &[u8] = b"revision-gaps";
+pub(crate) const GAPS: &[u8] = b"revision-gaps";
 
 const GAP_BYTES: usize = 16;
 

@@ -18,7 +18,7 @@ use crate::metadata::lease::LeaseTable;
 
 /// The name of the entry. Its value is the last revision that the cluster inherited, followed by
 /// the sorted lease IDs, all as big-endian numbers.
-const SUPERSEDED: &[u8] = b"superseded-sessions";
+pub(crate) const SUPERSEDED: &[u8] = b"superseded-sessions";
 
 /// Marks the sessions that have tokens at `revision`, and gives each of them a full TTL.
 pub(crate) fn mark(table: &mut MetadataTable, leases: &mut LeaseTable, revision: Revision) {

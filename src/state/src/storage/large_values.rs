@@ -90,3 +90,13 @@ pub(super) fn separate<E>(
     }
     area.into_iter().chain(group).try_for_each(write)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn area_prefix_matches_released_data() {
+        assert_eq!(key_in_area(b"\x20key").unwrap(), b"\x21key"[..]);
+    }
+}
