@@ -34,6 +34,7 @@ def main(program):
     checks = {
         "data directory": partial(check_store, unpack),
         "backup": partial(check_store, restore),
+        "cluster version": check_cluster_version,
         "init directory": init_directory.check,
         "follow directory": follow_directory.check,
     }
@@ -50,6 +51,18 @@ def main(program):
 def check_store(prepare, program, release, folder):
     with Member(program, folder) as member:
         check(member, prepare(member, release))
+
+
+def check_cluster_version(program, release, folder):
+    """Check that a member won't propose a command that the release can't decode."""
+    with Member(program, folder) as member:
+        unpack(member, release)
+        member.start()
+        member.log_in()
+        member.set_alarm("DEACTIVATE")
+        _, problem = member.request("POST", "/v1/queues/jobs/dead-letters/1/retry")
+        code = "cluster-version-too-low" if release.name == "0.1" else "message-not-found"
+        compare("retrying a dead letter", {"code": code}, problem)
 
 
 def unpack(member, release):

@@ -6,6 +6,7 @@ Usage: mixed.py PREVIOUS PROGRAM
 We send the operations in tests/compatibility/write.py to clusters whose leader runs one
 release and whose followers run the other. Then every member must have the same hashes.
 We compare the hashes ourselves, so it doesn't matter which release has the majority.
+Finally, a follower has to get the same state from the leader's Raft snapshot.
 """
 
 import base64
@@ -23,7 +24,11 @@ FLAGS = [
     "--bcrypt-cost=4",
     # This keeps the leader in place even if the machine stalls.
     "--election-timeout=9000",
+    # With a short log, a member that misses some writes needs a snapshot.
+    "--snapshot-count=100",
+    "--snapshot-catchup-entries=100",
 ]
+MISSED_WRITES = 1500
 
 
 class Client(compatibility.Member):
@@ -48,11 +53,15 @@ def main(previous: str, program: str) -> None:
 
             client = Client(first if via == leader else others[0])
             send_everything(write.Recorder(client))
-            if via == "new":
-                reject_newer_command(client)
+            clients = {
+                each.name: Client(each, client.token) for each in cluster.members
+            }
+            compare(clients)
+            cluster.program = previous if leader == "new" else program
+            catch_up_from_snapshot(others[1], clients[first.name])
+            compare(clients)
             if cluster.leader() is not first:
                 raise Failure(f"{first.name} lost its leadership during the test")
-            compare({each.name: Client(each, client.token) for each in cluster.members})
         role = "the leader" if via == leader else f"a follower on the {via} release"
         print(f"ok with a leader on the {leader} release, through {role}", flush=True)
 
@@ -107,11 +116,19 @@ def interrupt_rollout(data: write.Recorder) -> None:
         raise Failure(f"the canary should have failed: {rollout}")
 
 
-def reject_newer_command(client: Client) -> None:
-    """Check that a new member won't propose a command that old members can't decode."""
-    _, problem = client.request("POST", "/v1/queues/jobs/dead-letters/1/retry")
-    if problem["code"] != "cluster-version-too-low":
-        raise Failure(f"the retry should have been rejected: {problem}")
+def catch_up_from_snapshot(follower: Member, leader: Client) -> None:
+    """Keep a follower stopped until the leader has purged the entries that it needs."""
+
+    def snapshots() -> int:
+        return int(follower.log.read_text().count("installed snapshot"))
+
+    follower.stop()
+    before = snapshots()
+    for number in range(MISSED_WRITES):
+        leader.call("PUT", f"/v1/kv/missed-{number % 10}", number)
+    follower.start()
+    eventually(lambda: snapshots() > before, f"{follower.name} to install a snapshot")
+    follower.wait_until_ready()
 
 
 def compare(clients: dict[str, Client]) -> None:

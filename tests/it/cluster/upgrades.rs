@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use etcd_client::request::get_prefix;
+use model::ClusterVersion;
 use proto::etcdserverpb::RangeResponse;
 use proto::etcdserverpb::kv_client::KvClient;
 use testkit::checker::history::{History, Op, Outcome};
@@ -18,8 +19,8 @@ use testkit_process::Cluster;
 use super::run::Run;
 use held_lock::HeldLock;
 
-/// The message that is logged once the cluster has moved to this build's cluster version.
-const MOVED: &str = "cluster version is now 2;";
+/// The newest cluster version that the previous release supports.
+const PREVIOUS_VERSION: ClusterVersion = ClusterVersion::V2;
 
 /// How long the cluster waits before raising its version, with the `short-rollback-window` feature.
 const ROLLBACK_WINDOW: Duration = Duration::from_secs(20);
@@ -56,35 +57,47 @@ async fn rolling_upgrade_is_reversible_until_cluster_version_increases() {
     let lock = HeldLock::acquire(&run.cluster).await;
 
     for release in [Release::Current, Release::Previous, Release::Current] {
-        // Starting with the leader restarts the rollback window, which is short in this build.
-        let leader = run.cluster.leader().await;
-        for number in (leader..leader + 3).map(|number| number % 3) {
-            assert!(run.cluster.members[number].stop().await.success());
-            run.progress(30).await;
-            rejoin(&mut run, number, release).await;
-            lock.assert_held(&run.cluster, number).await;
-        }
+        restart_each(&mut run, release, &lock).await;
     }
+    let moved = format!("cluster version is now {};", PREVIOUS_VERSION.next());
     for member in &run.cluster.members {
-        let moves = member.has_logged(MOVED);
+        let moves = member.has_logged(&moved);
         assert_eq!(moves, 0, "the cluster version has risen too early");
     }
     run.sleep(ROLLBACK_WINDOW).await;
-    for number in 0..3 {
-        run.cluster.wait_for_log(number, MOVED).await;
-    }
-    run.progress(30).await;
 
-    assert!(run.cluster.members[0].stop().await.success());
-    assert_previous_release_rejects_data(&mut run, 0).await;
-    lock.assert_held(&run.cluster, 0).await;
-    run.cluster.members[1].kill();
-    assert_previous_release_rejects_data(&mut run, 1).await;
-    lock.assert_held(&run.cluster, 1).await;
+    if ClusterVersion::NEWEST == PREVIOUS_VERSION {
+        // Without a new cluster version, the upgrade never becomes permanent.
+        restart_each(&mut run, Release::Previous, &lock).await;
+    } else {
+        for number in 0..3 {
+            run.cluster.wait_for_log(number, &moved).await;
+        }
+        run.progress(30).await;
+
+        assert!(run.cluster.members[0].stop().await.success());
+        assert_previous_release_rejects_data(&mut run, 0).await;
+        lock.assert_held(&run.cluster, 0).await;
+        run.cluster.members[1].kill();
+        assert_previous_release_rejects_data(&mut run, 1).await;
+        lock.assert_held(&run.cluster, 1).await;
+    }
 
     lock.release_to_waiter(&run.cluster).await;
     let probes = read_probes(&run.cluster).await;
     assert_no_probe_is_lost(&run.finish().await, &probes);
+}
+
+/// Restarts the members on `release`, one at a time.
+async fn restart_each(run: &mut Run, release: Release, lock: &HeldLock) {
+    // Starting with the leader restarts the rollback window, which is short in this build.
+    let leader = run.cluster.leader().await;
+    for number in (leader..leader + 3).map(|number| number % 3) {
+        assert!(run.cluster.members[number].stop().await.success());
+        run.progress(30).await;
+        rejoin(run, number, release).await;
+        lock.assert_held(&run.cluster, number).await;
+    }
 }
 
 /// Starts a stopped member on `release`, and waits until it has caught up.
@@ -102,7 +115,8 @@ async fn assert_previous_release_rejects_data(run: &mut Run, number: usize) {
     run.cluster.start_member(number);
     let member = &mut run.cluster.members[number];
     assert!(!member.ended().await.success());
-    assert!(member.has_logged("the data is at version 2, but this build") > 0);
+    let error = format!("the data is at version {}, but", ClusterVersion::NEWEST);
+    assert!(member.has_logged(&error) > 0);
 
     let after = files(&member.data);
     // A member has to open the store to read its version, and fjall deletes its own obsolete files
