@@ -35,6 +35,22 @@ def run_trial(trial, *clients):
     raise Failure(f"every trial was disturbed: {reasons}")
 
 
+def assert_unless_stalled(check, client, proxy, slack):
+    """Assert `check(name)`, unless stalls could have cost the client `slack` seconds.
+
+    Each trial gets a new name for the resources that it uses.
+    """
+
+    def trial(number):
+        with StallWatch(client, proxy) as stalls:
+            is_met = check(f"{client.driver.sdk}-{number}")
+        if not is_met:
+            stalls.excuse(slack)
+        assert is_met, f"{check.__name__} failed after {proxy.requests[-5:]}"
+
+    run_trial(trial, client)
+
+
 class StallWatch:
     """Measures the longest stall during a `with` block.
 

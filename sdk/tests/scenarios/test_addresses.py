@@ -4,20 +4,18 @@ Names that resolve to several members need a custom resolver, so each SDK tests 
 separately.
 """
 
+import time
 from contextlib import closing
 
-import pytest
 from quorate_harness import eventually
 
 from harness.driver import Client
 from harness.eavesdropper import Eavesdropper
+from harness.trials import Disturbed, run_trial
 
-TRIES = 5
 # If the SDK shuffled `localhost`'s IPv4 and IPv6 addresses together, it would be
 # unlikely to pass this many times.
 CLIENTS = 8
-
-pytestmark = pytest.mark.slow
 
 
 def test_localhost_connects_without_failover(start_driver, api, cluster):
@@ -25,16 +23,19 @@ def test_localhost_connects_without_failover(start_driver, api, cluster):
     driver = start_driver()
     endpoints = [f"localhost:{cluster.members[0].port}"]
 
-    def connects_at_once():
+    def trial(_number):
+        began = time.monotonic()
         client = Client(driver, {"endpoints": endpoints, "namespace": api.namespace})
         client.opening.expect("open")
         client.do("counter_get", name="x").expect("counter")
         state = client.opening.expect("state")["state"]
         client.close()
-        return state == "connected"
+        if state != "connected" and time.monotonic() - began >= 3:
+            raise Disturbed("the first attempt may have timed out")
+        assert state == "connected"
 
-    # A machine stall can cause a timeout.
-    assert any(all(connects_at_once() for _ in range(CLIENTS)) for _ in range(TRIES))
+    for _ in range(CLIENTS):
+        run_trial(trial)
 
 
 def test_proxy_variables_are_ignored(program, connect, cluster):

@@ -7,9 +7,7 @@ a scenario may need several tries.
 from harness.holding import hold_with_stream
 from harness.proxy import SESSION_STREAM, Action
 from harness.routing import attempts
-from harness.trials import Disturbed, StallWatch, run_trial
-
-TRIES = 5
+from harness.trials import Disturbed, StallWatch, assert_unless_stalled, run_trial
 
 
 def test_requests_avoid_stalled_member_until_next_keepalive(each_sdk):
@@ -74,22 +72,22 @@ def test_member_rate_limit_does_not_trigger_failover(each_sdk):
 
 def test_stalled_stream_switches_member_without_moving_keepalives(each_sdk, api):
     def scenario(client, proxy):
-        name = client.driver.sdk
-        rival = api.hold(name)
-        waiter = client.do("lock", name=name)
-        proxy.await_success(SESSION_STREAM)
+        def moves_alone(name):
+            rival = api.hold(name)
+            before = len(proxy.requests)
+            waiter = client.do("lock", name=name)
+            proxy.await_success(SESSION_STREAM, before)
 
-        def moves_alone():
             stall = proxy.inject(Action.HANG, SESSION_STREAM)
             since = len(proxy.requests)
             proxy.disconnect()
             member = stall.await_hit().member
             stream = proxy.await_success(SESSION_STREAM, since)
             keepalive = proxy.await_success("keepalive", len(proxy.requests))
+            api.request("DELETE", rival)
+            waiter.held()
             return stream.member is not member and keepalive.member is member
 
-        assert any(moves_alone() for _ in range(TRIES))
-        api.request("DELETE", rival)
-        waiter.held()
+        assert_unless_stalled(moves_alone, client, proxy, slack=1)
 
     each_sdk(scenario, ttl=9)

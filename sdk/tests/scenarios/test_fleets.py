@@ -13,6 +13,7 @@ from quorate_harness import eventually
 from harness.driver import Client
 from harness.holding import hold_with_stream
 from harness.proxy import SESSION_STREAM, Action
+from harness.trials import assert_unless_stalled
 
 TRIES = 5
 # Unless the members are overloaded, a client's other streams reconnect within a third
@@ -47,8 +48,7 @@ def test_slow_keepalives_reuse_their_connections(each_sdk):
                 is_frugal and is_hedged and stream.is_open and not held.unread("lost")
             )
 
-        names = (f"{client.driver.sdk}-{number}" for number in range(TRIES))
-        assert any(map(keeps_its_connections, names))
+        assert_unless_stalled(keeps_its_connections, client, proxy, slack=0.4)
 
     each_sdk(scenario, ttl=15)
 
@@ -76,7 +76,7 @@ def test_stream_moves_to_member_that_answered_keepalive(each_sdk, cluster):
                 outage.end()
             return not held.unread("lost")
 
-        assert any(follows(f"{client.driver.sdk}-{number}") for number in range(TRIES))
+        assert_unless_stalled(follows, client, proxy, slack=1)
 
     each_sdk(scenario, ttl=10, endpoints_in_order=True)
 

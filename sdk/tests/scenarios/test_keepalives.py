@@ -10,35 +10,33 @@ import pytest
 
 from harness.holding import hold_with_stream, session_of
 from harness.proxy import SESSION_STREAM, Action
+from harness.trials import assert_unless_stalled
 
 # Longer than both the default keepalive interval and a stream's idle timeout, so only
 # heartbeats can keep the configuration's stream from reconnecting.
 IDLE_SECONDS = 17
-TRIES = 5
 
 
 def test_idle_holder_and_subscriber_send_only_keepalives(each_sdk, api):
     def scenario(client, proxy):
-        name = f"shop/{client.driver.sdk}"
-        api.publish({"size": 1}, name)
-        config = client.config(set=name)
-        config.expect("applied")
-        api.expect(f"configs/{name}/clients", {"items.0.status": "applied"})
-        proxy.await_success("GET .*/configs/.*/events")
-        held = hold_with_stream(client, proxy, client.driver.sdk)
+        def is_idle(lock):
+            name = f"shop/{lock}"
+            api.publish({"size": 1}, name)
+            config = client.config(set=name)
+            config.expect("applied")
+            api.expect(f"configs/{name}/clients", {"items.0.status": "applied"})
+            proxy.await_success(f"GET .*/configs/{name}/events")
+            held = hold_with_stream(client, proxy, lock)
 
-        def is_idle():
             since = len(proxy.requests)
             time.sleep(IDLE_SECONDS)
             lines = [request.line for request in proxy.requests[since:]]
+            held.check()
+            api.publish({"size": 2}, name)
+            config.expect("applied", values={"size": 2})
             return lines and all(line.endswith("/keepalive") for line in lines)
 
-        # Retry, because a machine stall can cause a failover. A client that sent
-        # periodic requests would still fail every attempt.
-        assert any(is_idle() for _ in range(TRIES)), proxy.requests[-5:]
-        held.check()
-        api.publish({"size": 2}, name)
-        config.expect("applied", values={"size": 2})
+        assert_unless_stalled(is_idle, client, proxy, slack=2)
 
     each_sdk(scenario, ttl=None)
 

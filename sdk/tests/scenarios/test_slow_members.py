@@ -11,11 +11,10 @@ from quorate_harness import eventually
 
 from harness.proxy import Action
 from harness.routing import attempts
-from harness.trials import StallWatch, run_trial
+from harness.trials import StallWatch, assert_unless_stalled, run_trial
 
 # One 300 ms round trip each for TCP, TLS, the request, and the quorum.
 DISTANT_SECONDS = 1.2
-TRIES = 5
 
 
 def test_startup_prefers_slow_member_over_cache(each_sdk, api, tmp_path):
@@ -31,10 +30,11 @@ def test_startup_prefers_slow_member_over_cache(each_sdk, api, tmp_path):
         api.publish({"size": 2}, name)
         proxy.outage(Action.SLOW, "GET .*configs", seconds=DISTANT_SECONDS)
 
-        def first_version():
-            return client.config(set=name, cache=str(cache)).expect("ready")["version"]
+        def fetches_release(_name):
+            ready = client.config(set=name, cache=str(cache)).expect("ready")
+            return ready["version"] == 2
 
-        assert any(first_version() == 2 for _ in range(TRIES))
+        assert_unless_stalled(fetches_release, client, proxy, slack=1)
 
     each_sdk(scenario)
 
@@ -116,6 +116,6 @@ def test_keepalive_survives_frozen_leader(each_sdk, second):
             result = eventually(lambda: held.unread("holds", "error"), "the check")
             return result[0]["is"] == "holds"
 
-        assert any(survives(f"{client.driver.sdk}-{number}") for number in range(TRIES))
+        assert_unless_stalled(survives, client, proxy, slack=0.4)
 
     each_sdk(scenario, ttl=ttl)

@@ -1,6 +1,9 @@
 //! Tests killing the leader, and killing all the members at once.
 
+use std::time::Duration;
+
 use testkit_process::{Cluster, LONG_ELECTION_TIMEOUT, Program};
+use tokio::time::{Instant, sleep};
 
 use super::run::{Run, gaps, report};
 
@@ -35,22 +38,37 @@ async fn closed_leader_port_triggers_failover_before_election_timeout() {
     let mut cluster = Cluster::prepare(3, 0, &[LONG_ELECTION_TIMEOUT]).await;
     cluster.bypass_network();
     (0..3).for_each(|number| cluster.start_member(number));
-    // We retry because the election timeout may fire first if the machine stalls for several
-    // seconds.
+    // The election timeout may fire first if the machine stalls for several seconds, so we try
+    // again if that happens.
     for _ in 0..5 {
         for number in 0..3 {
             cluster.votes(number).await;
         }
         let old = cluster.leader().await;
+        let stalls = tokio::spawn(stall());
         cluster.members[old].kill();
         let new = cluster.leader().await;
+        let has_stalled = stalls.is_finished();
+        stalls.abort();
         cluster.start_member(old);
         cluster.agree().await;
         if cluster.members[new].has_logged(FAST_ELECTION) > 0 {
             return;
         }
+        assert!(has_stalled, "only the timeout elects");
     }
-    panic!("only the timeout elects");
+    panic!("the machine stalled during every election");
+}
+
+/// Returns once this process has stalled for a second.
+async fn stall() {
+    loop {
+        let began = Instant::now();
+        sleep(Duration::from_millis(100)).await;
+        if began.elapsed() > Duration::from_secs(1) {
+            return;
+        }
+    }
 }
 
 /// We kill three leaders in a row.
