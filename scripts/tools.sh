@@ -21,6 +21,12 @@ has() { # PROGRAM
     command -v "$1" >/dev/null
 }
 
+# Prints the number from which the tests make their choices, such as which SDK runs a scenario. It
+# comes from the commit's hash, so each commit tries something new. Set TEST_SEED to replay a run.
+test_seed() {
+    echo "${TEST_SEED:-$((16#$(git -C "$root" rev-parse HEAD 2>/dev/null | cut -c 1-8 | grep . || echo 0)))}"
+}
+
 # Prints the path of the browser to test with, or fails if there isn't one.
 browser() {
     command -v "${CHROMIUM:-chromium}" || command -v chromium-browser || command -v google-chrome

@@ -1,6 +1,7 @@
 """Defines the runner's options, builds the programs, and provides the cluster."""
 
 import os
+import shlex
 import shutil
 import tempfile
 import uuid
@@ -10,7 +11,7 @@ import pytest
 
 from harness.api import Api
 from harness.cluster import new_cluster
-from harness.programs import Program
+from harness.programs import Program, driver_names
 
 
 def pytest_addoption(parser):
@@ -55,7 +56,11 @@ def pytest_addoption(parser):
         default=5000,
         help="how many streams the crash campaign closes at the same time",
     )
-    parser.addoption("--seed", type=int, help="for the crash campaign's choices")
+    parser.addoption(
+        "--seed",
+        type=int,
+        help="decides each scenario's SDKs in a mixed run, and the crash campaign's faults",
+    )
 
 
 def pytest_sessionstart(session):
@@ -90,14 +95,15 @@ def pytest_generate_tests(metafunc):
             metafunc.parametrize(option, metafunc.config.getoption(option))
 
 
-def pytest_runtest_setup(item):
-    is_mixed = any("+" in name for name in item.config.option.sdk)
-    if is_mixed and item.get_closest_marker("slow"):
-        pytest.skip("too slow for a mixed run; use `make scenarios`")
-
-
-def driver_names(options):
-    return sorted({name for mix in options.sdk for name in mix.split("+")})
+def pytest_terminal_summary(terminalreporter, config):
+    options = [f"--sdk={mix}" for mix in config.option.sdk]
+    if config.option.seed is not None:
+        options.append(f"--seed={config.option.seed}")
+    for outcome in ("failed", "error"):
+        for report in terminalreporter.getreports(outcome):
+            if report.nodeid.startswith("scenarios/"):
+                command = shlex.join(["sdk/tests/run.sh", *options, report.nodeid])
+                terminalreporter.write_line(f"To replay a failure: {command}")
 
 
 @pytest.fixture(scope="session")

@@ -23,7 +23,7 @@ mixed=$(IFS=+ && echo "${drivers[*]}")
 
 case $1 in
 all)
-    sdk/tests/run.sh --quiet --sdk "$mixed"
+    sdk/tests/run.sh --quiet --sdk "$mixed" --seed="$(test_seed)"
     ;;
 crashes)
     ulimit -n "$(ulimit -Hn)"

@@ -41,3 +41,8 @@ class Program:
         for name, value in (self._variables | {"port": port}).items():
             word = word.replace("{" + name + "}", str(value))
         return word
+
+
+def driver_names(options):
+    """Return every driver that pytest's `--sdk` options name."""
+    return sorted({name for mix in options.sdk for name in mix.split("+")})

@@ -1,9 +1,9 @@
 """Provides the client and proxy fixtures for the scenarios."""
 
 import itertools
-import zlib
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
+from random import Random
 
 import pytest
 
@@ -24,16 +24,16 @@ def pool(tmp_path_factory):
 
 @pytest.fixture
 def programs(request, sdk):
-    """Return the drivers to use. In a mixed run, the scenario's name determines which
-    one comes first.
+    """Return the drivers to use. In a mixed run, the seed and the scenario's name
+    determine their order.
     """
     needs = {mark.args[0] for mark in request.node.iter_markers("needs")}
     chosen = [Program("drivers", name) for name in sdk.split("+")]
     able = [program for program in chosen if needs.isdisjoint(program.without)]
     if not able:
         pytest.skip(f"{sdk} is without {needs}")
-    first = zlib.crc32(request.node.name.encode()) % len(able)
-    return able[first:] + able[:first]
+    Random(f"{request.config.option.seed} {request.node.name}").shuffle(able)
+    return able
 
 
 @pytest.fixture

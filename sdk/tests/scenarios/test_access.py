@@ -7,8 +7,6 @@ from harness.access import add_user, log_in
 from harness.cluster import new_cluster
 from harness.proxy import Action
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def size():

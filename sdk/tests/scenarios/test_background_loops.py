@@ -9,7 +9,6 @@ from harness.driver import data
 from harness.proxy import Action
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("status, code", [(401, "unauthenticated"), (502, None)])
 def test_background_work_resumes_after_outage(connect, api, proxy, status, code):
     api.publish({"size": 1})

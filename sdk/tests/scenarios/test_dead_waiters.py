@@ -143,7 +143,7 @@ def test_killed_waiter_leaves_every_queue_and_keeps_what_it_holds(
     [
         ("follower", "stop"),
         ("leader", "kill"),
-        pytest.param("follower", "freeze", marks=pytest.mark.slow),
+        ("follower", "freeze"),
     ],
 )
 def test_waiters_keep_their_place_when_their_member_fails(
@@ -194,7 +194,6 @@ def queue_at(each_sdk, cluster, api):
     return start
 
 
-@pytest.mark.slow
 def test_waiter_keeps_its_place_through_moves_and_failback(each_sdk, api, cluster):
     first = cluster.members[0]
 
@@ -215,7 +214,6 @@ def test_waiter_keeps_its_place_through_moves_and_failback(each_sdk, api, cluste
     each_sdk(scenario, endpoints_in_order=True)
 
 
-@pytest.mark.slow
 def test_parked_streams_are_limited_and_closed_after_the_wait(each_sdk, api):
     def scenario(client, proxy):
         waiter = Waiter(client, proxy, api)
@@ -236,7 +234,6 @@ def test_parked_streams_are_limited_and_closed_after_the_wait(each_sdk, api):
     each_sdk(scenario)
 
 
-@pytest.mark.slow
 def test_proxy_reset_costs_only_the_place_in_the_queue(each_sdk, connect, api):
     rival = connect("rival")
 
@@ -263,7 +260,6 @@ def test_proxy_reset_costs_only_the_place_in_the_queue(each_sdk, connect, api):
     each_sdk(scenario)
 
 
-@pytest.mark.slow
 def test_proxy_that_keeps_cutting_streams_cannot_starve_a_waiter(each_sdk, api):
     def scenario(client, proxy):
         waiter = Waiter(client, proxy, api)

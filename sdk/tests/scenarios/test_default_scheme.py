@@ -4,8 +4,6 @@ import pytest
 
 from harness.driver import Client
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def host(program):

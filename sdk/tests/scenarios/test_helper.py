@@ -26,8 +26,6 @@ STRAY_SETTINGS = {
 }
 NAME = "a job/1"
 
-pytestmark = pytest.mark.slow
-
 
 class Helper:
     """A driver whose SDK has started a test member."""

@@ -15,8 +15,6 @@ from harness.driver import data
 
 NAMESPACE = "pay"
 
-pytestmark = pytest.mark.slow
-
 
 def encode(data):
     return urlsafe_b64encode(data).decode().rstrip("=")

@@ -63,7 +63,7 @@ def campaign(connect, tmp_path):
         candidate.recover()
 
 
-@pytest.mark.parametrize("how", ["sick", pytest.param("hang", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("how", ["sick", "hang"])
 def test_unhealthy_leader_resigns_and_returns_once_it_recovers(
     how, each_sdk, campaign, connect, api
 ):
@@ -112,7 +112,6 @@ def test_leader_that_ignores_its_signal_is_replaced_after_a_third_of_the_ttl(
     each_sdk(scenario, ttl=ttl)
 
 
-@pytest.mark.slow
 def test_each_term_tolerates_brief_failures(each_sdk, campaign):
     def scenario(client, proxy):
         leader = campaign(client, proxy)

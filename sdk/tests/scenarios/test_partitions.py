@@ -11,19 +11,17 @@ from quorate_harness import Process, eventually
 
 from harness.plain_client import load_client
 from harness.production import ProductionCluster
-from harness.programs import Program
+from harness.programs import Program, driver_names
 from harness.relay import Relay
 
 # This gives a client 5 seconds to get a keepalive confirmed, which is enough for an
 # election but too short to wait for the partitioned member's request timeout.
 TTL = 15
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def programs(pytestconfig):
-    return [Program("drivers", name) for name in pytestconfig.option.sdk]
+    return [Program("drivers", name) for name in driver_names(pytestconfig.option)]
 
 
 @pytest.fixture
