@@ -29,17 +29,19 @@ proxies='nginx haproxy python-clients node-packages chromium'
 # binary instead and starts its own members. An "@" prefix marks a suite that only applies to
 # Quorate.
 #
-# The slowest suites come first, except that the SDK suites go last.
+# The slowest suites come first.
 suites="
-console        | long  | !console.sh        | node-packages chromium               | the console in Chromium
-aetcd          | long  | aetcd.sh           | aetcd-tests etcd-3.5                 | aetcd (Python), its own tests
-etcd3-python   | long  | etcd3_python.sh    | etcd3-tests etcd-3.5                 | etcd3 (Python), its own tests
-tooz           | long  | tooz.sh            | python-clients                       | tooz (Python) on etcd3gw, its own tests
-cluster        | long  | !cluster.sh        | etcd-3.4                             | etcdctl and a cluster, as in the tutorial
+sdk            | quick | !sdk.sh all        | $drivers libfaketime                 | the shared scenarios, with mixed SDKs
+console        | quick | !console.sh 4      | node-packages chromium               | a quarter of the console's checks, in Chromium
+console-long   | long  | !console.sh 1      | node-packages chromium               | the console in Chromium
+aetcd          | quick | aetcd.sh           | aetcd-tests etcd-3.5                 | aetcd (Python), its own tests
+etcd3-python   | quick | etcd3_python.sh    | etcd3-tests etcd-3.5                 | etcd3 (Python), its own tests
+tooz           | quick | tooz.sh            | python-clients                       | tooz (Python) on etcd3gw, its own tests
+cluster        | quick | !cluster.sh        | etcd-3.4                             | etcdctl and a cluster, as in the tutorial
 docs           | quick | !docs.sh           | python-sdk node-packages ip etcd-3.5 grpcurl python-protoc | the commands of the README and the guides
-production     | long  | !production.sh     | python-sdk node go java minio        | a secure cluster, from init to a restore
+production     | quick | !production.sh     | python-sdk node go java minio        | a secure cluster, from init to a restore
 schemathesis   | long  | @schemathesis.sh   | python-openapi                       | schemathesis over /openapi.json
-etcd-client    | long  | etcd_client.sh     | etcd-client-tests etcd-3.4           | etcd-client (Rust), its own tests
+etcd-client    | quick | etcd_client.sh     | etcd-client-tests etcd-3.4           | etcd-client (Rust), its own tests
 etcd3gw        | quick | etcd3gw.sh         | python-clients                       | etcd3gw (Python), its own tests
 go             | quick | go.sh              | go-client                            | client v3 and concurrency (Go)
 go-bursts      | quick | !go_bursts.sh      | go-client                            | client v3 (Go), bursts at a follower
@@ -60,7 +62,6 @@ examples       | quick | @examples.sh       | python node                       
 postgresql     | quick | !postgresql.sh     | python postgresql                    | the fencing guide's SQL, with frozen holders
 reference      | quick | !reference.sh      | python                               | the generated pages in docs/reference
 stored-data    | quick | !stored_data.sh    | python                               | the files that past releases stored
-sdk            | quick | !sdk.sh all        | $drivers libfaketime                 | the shared scenarios, with mixed SDKs
 services       | long  | !sdk.sh services   | $drivers nginx node-packages         | rolling restarts of the example services
 guides         | quick | !sdk.sh guides     | $drivers                             | the code of the guides, with each SDK
 routine        | quick | !../routine/run.sh quick | python-sdk go-client prometheus | clients through routine work
@@ -70,7 +71,7 @@ sdk-node       | quick | !sdk.sh typescript | node                              
 sdk-python     | quick | !sdk.sh python     | python-sdk uwsgi                     | the SDK for Python, its own tests
 fleet          | quick | !sdk.sh fleet      | $drivers nginx node-packages chromium | a fleet through bad releases and outages
 "
-at_once=3
+at_once=4
 # This limit catches suites that hang. It's generous because some suites have to compile their
 # client first, and the browser is slow under load.
 seconds_max=1800
@@ -88,6 +89,8 @@ suite() { # NAME COMMAND TOOLS
     read -ra words <<<"tests/clients/${command#[@!]}"
     read -ra needed <<<"$3"
     mkdir "$own"
+    # gate.sh looks for the slowest tests in these reports.
+    [ -z "${TEST_REPORTS:-}" ] || export PYTEST_ADDOPTS=--junitxml=$TEST_REPORTS/$name.xml
     [ "$of" != etcd ] || member=(etcd-3.5 --log-level error)
     # The TTL is short because etcd-client's tests wait for an access token to expire.
     [ "$name" != etcd-client ] || member+=(--auth-token-ttl 6)
@@ -112,20 +115,24 @@ report() { # NAME TITLE
     verdict=$(cat "$work/$1/verdict")
     printf '%-8s %s (%s s)\n' "$verdict" "$2" "$(cat "$work/$1/seconds")"
     case $verdict in
-    FAILED) sed -e '/^ok /d' -e 's/^/         /' "$output" | cut -c 1-500 | tail -n 200 ;;
+    FAILED)
+        sed -e '/^ok /d' -e 's/^/         /' "$output" | cut -c 1-500 | tail -n 200
+        echo "         To replay this suite: TEST_SEED=$(test_seed) make clients SUITES=$1"
+        ;;
     SKIPPED) tail -n 1 "$output" | sed 's/^/         /' ;;
     esac
 }
 
 only_install=false
 [ "${1:-}" != --install ] || { only_install=true && shift; }
-group=server known=' server sdks quick long '
+known=' server sdks quick long '
 names=() commands=() tool_lists=() titles=()
 while IFS='|' read -r name tier command tool_list title; do
     read -r name tier command <<<"$name $tier $command"
     [ -n "$name" ] || continue
     known+="$name "
-    [ "$name" != sdk ] || group=sdks
+    group=server
+    [[ $command != '!sdk.sh '* && $name != routine ]] || group=sdks
     [[ $# == 0 || " $* " =~ \ ($name|$group|$tier)\  ]] || continue
     names+=("$name") commands+=("$command") tool_lists+=("$tool_list") titles+=("${title# }")
 done <<<"$suites"
@@ -139,13 +146,10 @@ mapfile -t all_tools < <(xargs -n 1 <<<"${tool_lists[*]}" | sort -u)
 "$root/scripts/install.sh" "${common_tools[@]}" "${all_tools[@]}" || [ $? = 77 ]
 ! $only_install || exit 0
 
-[ -n "${QUORATE_PROGRAM:-}" ] || make --silent debug
-binary=$(realpath "${QUORATE_PROGRAM:-${CARGO_TARGET_DIR:-target}/debug/quorate}")
+[ -n "${QUORATE_PROGRAM:-}" ] || scripts/gate.sh optimized
+binary=$(realpath "${QUORATE_PROGRAM:-${CARGO_TARGET_DIR:-target}/gate/quorate}")
 
 for i in "${!names[@]}"; do
-    # Let the other suites finish first. The SDK suites run compilers and 12 members, which would
-    # starve the browser and any clients with fixed timeouts.
-    [ "${names[$i]}" != sdk ] || wait
     while [ "$(jobs -rp | wc -l)" -ge "$at_once" ]; do wait -n || true; done
     suite "${names[$i]}" "${commands[$i]}" "${tool_lists[$i]}" </dev/null &
 done

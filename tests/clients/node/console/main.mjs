@@ -3,7 +3,7 @@
 //
 // Set ONLY to a pattern to run just the checks whose names match it. To save a screenshot of a
 // failure, set PICTURE to a file name. To save screenshots of important states, set PICTURES to a
-// directory.
+// directory. If EVERY is set, we only run one check in that many, and TEST_SEED decides which.
 import {
   checks as access,
   limitedChecks,
@@ -55,6 +55,8 @@ const lost = ["net::ERR_", refused(503)];
 
 const { browser, close } = await start();
 const stacks = [];
+const every = Number(process.env.EVERY ?? 1);
+let turn = Number(process.env.TEST_SEED ?? 0);
 let count = 0;
 
 const chosen = (checks) =>
@@ -65,6 +67,7 @@ const chosen = (checks) =>
 async function run(checks, provokes = provoked, screens = allScreens) {
   for (const [what, check] of chosen(checks)) {
     for (const [screen, size] of Object.entries(screens)) {
+      if (turn++ % every !== 0) continue;
       const began = Date.now(),
         own = space(`console-${process.pid}-${++count}`);
       const verdict = await browse(
