@@ -15,7 +15,7 @@ help:
 	@awk -F ':.*## ' '/^##@/ { print "\n" substr($$0, 5) } /^[a-z-]+:.*## / { printf "  %-21s%s\n", $$1, $$2 }' Makefile
 
 ##@ Everyday targets
-.PHONY: build debug test test-slow clients tools lint test-all openapi reference docs clean
+.PHONY: build debug optimized check test test-slow clients tools lint test-all openapi reference docs clean
 
 build: ## Build target/release/quorate
 	$(CARGO) build --release
@@ -24,11 +24,17 @@ build: ## Build target/release/quorate
 debug: ## Build target/debug/quorate and the examples
 	$(CARGO) build --locked --bin quorate --examples
 
+optimized: ## Build target/gate/quorate, which the slow tests and the client suites run
+	scripts/gate.sh optimized
+
+check: ## Check a typical change with the lints and the quick tests
+	scripts/gate.sh lint-format lint-clippy lint-changed test
+
 test: ## Run the unit, HTTP, and smoke tests (needs only Rust and a C compiler)
 	$(CARGO) test --locked --no-fail-fast
 
 test-slow: ## Run the cluster tests, the simulation, and the tests marked as ignored
-	scripts/gate.sh test-processes test-ignored test-kit-docs
+	scripts/gate.sh test-ignored test-kit-docs test-simulation test-processes
 
 clients: ## Run real clients against real members (all suites, or SUITES="go tooz")
 	tests/clients/run.sh $(SUITES)
@@ -40,9 +46,7 @@ lint: ## Check formatting, lints, types, dependencies, the API, released fixture
 	scripts/gate.sh lint-format lint-clippy lint-rustdoc lint-other
 
 test-all: ## Run everything that CI runs, installing tools as needed
-	scripts/gate.sh lint-format
-	scripts/gate.sh test-build
-	scripts/gate.sh tests-and-lints
+	scripts/gate.sh all
 
 openapi: ## Regenerate openapi/openapi.json and the table in docs/recipes.md
 	QUORATE_WRITE_OPENAPI=1 $(CARGO) test $(WORKSPACE) --test http docs::
@@ -66,7 +70,7 @@ test-long: CAMPAIGNS = long-clients macos upgrade round-trip conformance keycloa
 test-long: ## Run this group except churn and advisories (or CAMPAIGNS="kills sim")
 	SEEDS=2000 scripts/gate.sh $(CAMPAIGNS)
 
-long-clients: ## Run the client suites that test-all skips, such as the console and Schemathesis
+long-clients: ## Run the client suites that test-all skips, such as Schemathesis and the whole console
 	tests/clients/run.sh long
 
 sim: SEEDS ?= 100
@@ -133,9 +137,9 @@ upgrade: ## Test this build against the previous release (ONLY="rolling mixed do
 upgrade-%:
 	tests/upgrade/run.sh $*
 
-scenarios: debug ## Run every shared SDK scenario with every SDK
+scenarios: optimized ## Run every shared SDK scenario with every SDK
 	tests/clients/run.sh --install sdk
-	tests/clients/sdk.sh each "$(TARGET_DIR)/debug/quorate"
+	tests/clients/sdk.sh each "$(TARGET_DIR)/gate/quorate"
 
 crashes: $(if $(PROGRAM),,debug) ## Kill and freeze lock holders in every SDK (PROGRAM, FAULTS=n, STREAMS=n, SEED=n)
 	tests/clients/run.sh --install sdk

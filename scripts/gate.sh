@@ -8,6 +8,7 @@
 # shellcheck disable=SC2329 # run_stage calls the stage functions by name.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+. scripts/tools.sh
 # Otherwise, a parent make process would pass its job limit on to Cargo.
 unset MAKEFLAGS
 
@@ -15,60 +16,98 @@ cargo=${CARGO:-cargo}
 target_dir=${CARGO_TARGET_DIR:-target}
 [[ $target_dir == /* ]] || target_dir=$PWD/$target_dir
 # Set NEXTEST to an empty string to use `cargo test` even if nextest is installed.
-nextest=${NEXTEST-$(. scripts/tools.sh && command -v cargo-nextest || true)}
+nextest=${NEXTEST-$(command -v cargo-nextest || true)}
 
-# proto-generator enables different features, so including it would force a second build.
-workspace=(--workspace --exclude proto-generator --locked)
-# `--tests` would miss the process tests, which set `test = false`.
-all_tests=("${workspace[@]}" --lib --bins --test '*')
-# The test targets that a plain `cargo test` doesn't run.
-slow_tests=(--locked -p quorate -p sim -p testkit -p bench -p age --lib --bins --test it --test run)
-# `make faults` and `make age` run these.
+# The test targets that a plain `cargo test` doesn't run. They're built with the `gate` profile.
+slow_tests=(--locked -p quorate -p sim -p testkit -p bench -p age
+    --lib --bin bench --bin age --test it --test run)
+# `make faults` and `make age` run the long tests, and the simulation has its own stage.
+skip_simulation=(--skip guarantees_hold_for_all_seeds --skip each_seed_produces_unique)
 skip_long=(--skip ::long::)
-campaign_features=(--features "seeded-bugs,short-rollback-window")
+# Every lint enables the optional features, so that our crates are only checked one way.
+linted=(--workspace --locked --profile lint --features "seeded-bugs,short-rollback-window")
 
 # Status 77 means that a tool is missing. In CI, the installer fails with a different status.
 or_skip() {
     "$@" || [ $? = 77 ]
 }
 
-stage_test_build() {
-    make --no-print-directory debug
-    "$cargo" test "${all_tests[@]}" --no-run
+# The stages run in four lanes. Only the first has tests that depend on timing, so it gets the CPU
+# whenever it wants it, and the others fill the time that it spends waiting.
+stage_all() {
+    local status=0 build installs checks
+    export SUITES=quick QUORATE_PROGRAM=$target_dir/gate/quorate
+    scripts/gate.sh lint-format
+    nice -n 10 scripts/gate.sh optimized &
+    build=$!
+    nice -n 10 scripts/gate.sh tools sdk-build &
+    installs=$!
+    nice -n 19 scripts/gate.sh lint-clippy lint-rustdoc test-proto lint-other docs test-simulation &
+    checks=$!
+    scripts/gate.sh test test-ignored test-kit-docs || status=1
+    wait "$installs" || status=1
+    if wait "$build"; then
+        scripts/gate.sh test-processes clients || status=1
+    else
+        status=1
+    fi
+    wait "$checks" || status=1
+    return "$status"
+}
+
+# Building the binary by itself would enable different features, and so compile everything twice.
+stage_optimized() {
+    "$cargo" test --profile gate "${slow_tests[@]}" --no-run
+}
+
+# Runs the ignored tests in the binaries that `cargo test` builds.
+stage_test_ignored() {
+    if [ -n "$nextest" ]; then
+        run_nextest ignored --locked --run-ignored only
+    else
+        "$cargo" test --locked --tests --no-fail-fast -- --ignored --test-threads 4
+    fi
 }
 
 stage_test_processes() {
+    or_skip scripts/install.sh curl ip strace minio go-client etcd-3.4 etcd-3.5 etcd-3.6
+    local filters=(--include-ignored "${skip_long[@]}" "${skip_simulation[@]}")
     if [ -n "$nextest" ]; then
-        "$nextest" nextest run "${slow_tests[@]}" -- "${skip_long[@]}"
+        run_nextest processes --cargo-profile gate "${slow_tests[@]}" -- "${filters[@]}"
     else
-        "$cargo" test "${slow_tests[@]}" --no-fail-fast -- --test-threads 4 "${skip_long[@]}"
+        "$cargo" test --profile gate "${slow_tests[@]}" --no-fail-fast -- --test-threads 4 "${filters[@]}"
     fi
 }
 
-stage_test_ignored() {
-    or_skip scripts/install.sh curl ip strace minio go-client etcd-3.4 etcd-3.5 etcd-3.6
-    . scripts/tools.sh
-    if [ -n "$nextest" ]; then
-        # A test that can't run on this machine prints why, and nextest would hide that.
-        "$nextest" nextest run "${all_tests[@]}" --run-ignored only --success-output immediate \
-            -- "${skip_long[@]}"
-    else
-        "$cargo" test "${all_tests[@]}" --no-fail-fast -- --ignored --test-threads 4 "${skip_long[@]}"
-    fi
+run_nextest() { # REPORT_NAME ARGUMENT...
+    local status=0
+    "$nextest" nextest run "${@:2}" || status=$?
+    mv target/nextest/default/junit.xml "$TEST_REPORTS/$1.xml"
+    return "$status"
+}
+
+# The first run covers the default seeds, 0 to 9. The second covers ten more, which also include
+# every kind of condition, since a seed's last digit selects it.
+stage_test_simulation() {
+    local status=0 simulation=("$cargo" test --profile gate "${slow_tests[@]}" --quiet --)
+    "${simulation[@]}" guarantees_hold_for_all_seeds each_seed_produces_unique || status=1
+    QUORATE_SIM_FROM=$((($(test_seed) + 1) * 10)) "${simulation[@]}" guarantees_hold_for_all_seeds ||
+        status=1
+    return "$status"
 }
 
 # `cargo test` only runs the doctests of the default members, which don't include the test kits.
+# proto-generator enables different features, so including it would force a second build.
 stage_test_kit_docs() {
-    "$cargo" test "${workspace[@]}" --doc -- tests/
+    "$cargo" test --workspace --exclude proto-generator --locked --doc -- tests/
 }
 
 stage_test_proto() {
-    "$cargo" test --locked -p proto-generator
+    "$cargo" test --locked --profile lint -p proto-generator
 }
 
 # With a cold cache these builds take minutes, which would count against a suite's time limit.
 stage_sdk_build() {
-    . scripts/tools.sh
     if has npm; then scripts/typescript_build.sh; fi
     if has mvn; then scripts/java_build.sh; fi
 }
@@ -78,18 +117,21 @@ stage_lint_format() {
 }
 
 stage_lint_clippy() {
-    "$cargo" clippy --workspace --locked --all-targets -- -D warnings
-    "$cargo" clippy --workspace --locked --test it -- -D warnings
+    # `--all-targets` would miss the process tests, which set `test = false`.
+    with_clippy check "${linted[@]}" --lib --bins --tests --examples --test it
     # Users build the SDK without the features that the server enables.
-    "$cargo" clippy --locked -p quorate-client -- -D warnings
+    with_clippy check --locked --profile lint -p quorate-client
 }
 
-# rustdoc has to type-check our crates anyway, so this is also where we check the optional features.
 # Including the examples lets rustdoc share its dependencies with clippy.
 stage_lint_rustdoc() {
-    "$cargo" check --workspace --locked "${campaign_features[@]}" --test it
-    RUSTDOCFLAGS='-D warnings' "$cargo" doc --workspace --locked "${campaign_features[@]}" \
-        --no-deps --lib --bins --examples
+    with_clippy doc "${linted[@]}" --no-deps --lib --bins --examples
+}
+
+# `cargo clippy` is `cargo check` with this wrapper. Using it for `cargo doc` too saves Cargo from
+# checking our crates again before it documents them.
+with_clippy() { # CARGO_ARGUMENT...
+    RUSTC_WORKSPACE_WRAPPER=clippy-driver CARGO_BUILD_WARNINGS=deny "$cargo" "$@"
 }
 
 stage_lint_other() {
@@ -101,50 +143,54 @@ stage_lint_other() {
     return "$status"
 }
 
-# The tests run one suite at a time, because on two cores the Rust tests' clusters would starve the
-# browser. The tests spend a lot of time waiting, so the lints run alongside them at the lowest
-# priority.
-stage_tests_and_lints() {
-    local status=0 lints
-    SUITES=quick nice -n 19 scripts/gate.sh background &
-    lints=$!
-    QUORATE_PROGRAM=$target_dir/debug/quorate SUITES=quick scripts/gate.sh test test-slow clients ||
-        status=1
-    wait "$lints" || status=1
+# Runs the lints for each language other than Rust that has changed since the upstream branch.
+stage_lint_changed() {
+    local base changed lint status=0
+    local -A suffixes=([shell]=sh [python]='pyi?' [go]=go [java]=java [javascript]='[cm]?[jt]s')
+    base=$(git merge-base HEAD '@{upstream}' 2>/dev/null || git merge-base HEAD main)
+    changed=$(git diff --name-only "$base" && git ls-files --others --exclude-standard)
+    for lint in "${!suffixes[@]}"; do
+        ! grep -qE "\.${suffixes[$lint]}$" <<<"$changed" || or_skip "scripts/lint-$lint.sh" || status=1
+    done
     return "$status"
 }
 
-# Cargo locks its target directory, so the lints use a separate directory to avoid blocking the
-# tests.
-stage_background() {
-    scripts/gate.sh tools sdk-build
-    CARGO_TARGET_DIR=$target_dir/lints scripts/gate.sh lint-clippy lint-rustdoc test-proto lint-other docs
-}
-
-run_stage() {
+run_stage() (
+    set -e
     local function=stage_${1//-/_}
     if declare -F "$function" >/dev/null; then
         "$function"
     else
         make --no-print-directory "$1"
     fi
+)
+
+report() {
+    echo "Stages:"
+    cat "$TEST_REPORTS/stages"
+    if compgen -G "$TEST_REPORTS/*.xml" >/dev/null && has python3; then
+        echo "Slowest tests:"
+        scripts/slowest_tests.py "$TEST_REPORTS"/*.xml
+    fi
 }
 
+# Stages can run this script again, so only the outermost run prints the report.
+if [ -z "${TEST_REPORTS:-}" ]; then
+    TEST_REPORTS=$(mktemp -d)
+    export TEST_REPORTS
+    trap 'report; rm -rf "$TEST_REPORTS"' EXIT
+fi
+
 status=0
-summary=()
+TIMEFORMAT='(%0R s, with %0U+%0S s of CPU)'
 for stage; do
-    began=$SECONDS
     # Bash ignores `set -e` inside a condition, so we can't use `if` or `||` on the stage itself.
     set +e
-    (
-        set -e
-        run_stage "$stage"
-    )
+    { time run_stage "$stage" 2>&3 3>&-; } 3>&2 2>"$TEST_REPORTS/$$.time"
     result=$?
     set -e
     verdict=ok
     [ "$result" = 0 ] || verdict=FAILED status=1
-    summary+=("$verdict" "$stage" $((SECONDS - began)))
+    printf '%-8s %s %s\n' "$verdict" "$stage" "$(<"$TEST_REPORTS/$$.time")" >>"$TEST_REPORTS/stages"
 done
-printf '%-8s %s (%s s)\n' "${summary[@]}"
 exit "$status"

@@ -24,7 +24,7 @@ jobs:
       - run: rustup toolchain install
       - uses: Swatinem/rust-cache@v2
       # With CI set, the tests that need Linux namespaces would fail instead of being skipped.
-      - run: env -u CI scripts/gate.sh test test-processes
+      - run: env -u CI scripts/gate.sh test test-simulation test-processes
 
   test-long:
     runs-on: ubuntu-24.04

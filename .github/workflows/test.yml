@@ -23,9 +23,8 @@ jobs:
       matrix:
         include:
           - { name: lint, stages: lint docs }
-          - { name: rust, stages: test }
-          - { name: rust-processes, stages: test-processes test-kit-docs test-proto }
-          - { name: rust-ignored, stages: test-ignored }
+          - { name: rust, stages: test test-ignored test-kit-docs test-proto }
+          - { name: rust-processes, stages: test-processes test-simulation }
           - { name: clients, stages: clients, suites: server }
           - { name: sdks, stages: sdk-build clients, suites: sdks }
     steps:
