@@ -343,6 +343,21 @@ class Command:
         await self.start_worker(self.q.every, **options)
 
     async def start_worker(self, start: Any, mode: str, **options: Any) -> None:
+        async def until_lost(
+            message: sdk.Message,
+            events: list[str],
+            is_done: Callable[[], bool] = lambda: False,
+        ) -> None:
+            """After a stall, the SDK may cancel us before we've polled the signal. We
+            then emit the `events` that the handler would have.
+            """
+            try:
+                await until(lambda: is_done() or message.lost.is_set())
+            except asyncio.CancelledError:
+                for event in events if message.lost.is_set() else []:
+                    self.emit(event)
+                raise
+
         async def handle(message: sdk.Message) -> None:
             self.emit(
                 "message",
@@ -351,9 +366,9 @@ class Command:
                 token=message.token,
             )
             if mode == "gate":
-                await until(lambda: self.id in finished or message.lost.is_set())
+                await until_lost(message, ["aborted"], lambda: self.id in finished)
             elif mode == "stubborn":
-                await until(message.lost.is_set)
+                await until_lost(message, ["told", "dropped"])
                 await self.work_on()
             elif mode == "fail" or (mode == "fail-first" and message.attempt == 1):
                 raise ValueError("refused")
