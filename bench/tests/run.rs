@@ -6,8 +6,6 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-use testkit_process::Program;
-
 /// The failure we get when a busy machine stalls for the entire second that a measurement lasts.
 const STALLED: &str = "no operations completed during the measurement";
 
@@ -25,6 +23,11 @@ fn bench(directory: &Path, arguments: &[&str]) -> Output {
         .args(arguments)
         .output()
         .expect("the program runs")
+}
+
+fn quorate_flag() -> String {
+    let program = Path::new(env!("CARGO_BIN_EXE_bench")).with_file_name("quorate");
+    format!("--quorate={}", program.display())
 }
 
 #[test]
@@ -116,10 +119,7 @@ fn large_store_run_reports_each_stage_and_preserves_other_sections() {
     let earlier = "# The short scenarios of an earlier run\n";
     std::fs::create_dir(&out).unwrap();
     std::fs::write(out.join("REPORT.md"), earlier).unwrap();
-    let quorate = format!(
-        "--quorate={}",
-        Program::Quorate.command().get_program().display()
-    );
+    let quorate = quorate_flag();
     // An election could make puts fail on a busy machine, so we use a single member.
     let arguments = [
         "--large-store",
@@ -166,10 +166,7 @@ fn large_store_run_reports_each_stage_and_preserves_other_sections() {
 #[test]
 fn slow_disk_run_verifies_latency_or_explains_why_it_was_skipped() {
     let directory = tempfile::tempdir().unwrap();
-    let quorate = format!(
-        "--quorate={}",
-        Program::Quorate.command().get_program().display()
-    );
+    let quorate = quorate_flag();
     let arguments = [
         "--scenario=slow-disk-put",
         "--servers=quorate",
@@ -199,10 +196,7 @@ fn slow_disk_run_verifies_latency_or_explains_why_it_was_skipped() {
 #[test]
 fn request_shapes_run_gets_expected_response_to_every_request() {
     let directory = tempfile::tempdir().unwrap();
-    let quorate = format!(
-        "--quorate={}",
-        Program::Quorate.command().get_program().display()
-    );
+    let quorate = quorate_flag();
     let arguments = [
         "--request-shapes",
         "--servers=quorate",
@@ -222,10 +216,7 @@ fn request_shapes_run_gets_expected_response_to_every_request() {
 #[test]
 fn leader_kill_reports_failed_puts_and_passes_verification() {
     let directory = tempfile::tempdir().unwrap();
-    let quorate = format!(
-        "--quorate={}",
-        Program::Quorate.command().get_program().display()
-    );
+    let quorate = quorate_flag();
     let arguments = [
         "--scenario=failed-puts-killed",
         "--servers=quorate",

@@ -2,7 +2,7 @@
 //! same flags.
 
 use std::env;
-use std::path::PathBuf;
+use std::ffi::OsString;
 use std::process::Command;
 
 /// A binary that can run as a member.
@@ -44,14 +44,6 @@ impl Program {
     }
 }
 
-fn quorate_path() -> PathBuf {
-    if let Some(path) = env::var_os("CARGO_BIN_EXE_quorate") {
-        return path.into();
-    }
-    // Test runners other than Cargo may not set the variable, so we rely on the test binary being
-    // somewhere below `target/PROFILE`.
-    let test = env::current_exe().expect("the path of the test");
-    let mut candidates = test.ancestors().map(|directory| directory.join("quorate"));
-    let program = candidates.find(|path| path.is_file());
-    program.expect("quorate is built along with its tests")
+fn quorate_path() -> OsString {
+    env::var_os("CARGO_BIN_EXE_quorate").expect("Cargo and nextest name the binary under test")
 }
