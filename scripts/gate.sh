@@ -63,7 +63,8 @@ stage_optimized() {
 # Runs the ignored tests in the binaries that `cargo test` builds.
 stage_test_ignored() {
     if [ -n "$nextest" ]; then
-        run_nextest ignored --locked --run-ignored only
+        # Most of these tests need the CPU, and they're unoptimized.
+        run_nextest ignored --locked --run-ignored only --test-threads 3
     else
         "$cargo" test --locked --tests --no-fail-fast -- --ignored --test-threads 4
     fi
@@ -83,6 +84,8 @@ run_nextest() { # REPORT_NAME ARGUMENT...
     local status=0
     "$nextest" nextest run "${@:2}" || status=$?
     mv target/nextest/default/junit.xml "$TEST_REPORTS/$1.xml"
+    # A test that can't run on this machine prints why, but nextest hides a passing test's output.
+    grep -o 'SKIPPED in [^<]*' "$TEST_REPORTS/$1.xml" || true
     return "$status"
 }
 

@@ -32,7 +32,7 @@ proxies='nginx haproxy python-clients node-packages chromium'
 # The slowest suites come first.
 suites="
 sdk            | quick | !sdk.sh all        | $drivers libfaketime                 | the shared scenarios, with mixed SDKs
-console        | quick | !console.sh 4      | node-packages chromium               | a quarter of the console's checks, in Chromium
+console        | quick | !console.sh 7      | node-packages chromium               | a seventh of the console's checks, in Chromium
 console-long   | long  | !console.sh 1      | node-packages chromium               | the console in Chromium
 aetcd          | quick | aetcd.sh           | aetcd-tests etcd-3.5                 | aetcd (Python), its own tests
 etcd3-python   | quick | etcd3_python.sh    | etcd3-tests etcd-3.5                 | etcd3 (Python), its own tests
