@@ -53,13 +53,10 @@ def main(previous: str, program: str) -> None:
 
             client = Client(first if via == leader else others[0])
             send_everything(write.Recorder(client))
-            clients = {
-                each.name: Client(each, client.token) for each in cluster.members
-            }
-            compare(clients)
+            compare(cluster)
             cluster.program = previous if leader == "new" else program
-            catch_up_from_snapshot(others[1], clients[first.name])
-            compare(clients)
+            catch_up_from_snapshot(others[1], Client(first, client.token))
+            compare(cluster)
             if cluster.leader() is not first:
                 raise Failure(f"{first.name} lost its leadership during the test")
         role = "the leader" if via == leader else f"a follower on the {via} release"
@@ -131,8 +128,12 @@ def catch_up_from_snapshot(follower: Member, leader: Client) -> None:
     follower.wait_until_ready()
 
 
-def compare(clients: dict[str, Client]) -> None:
+def compare(cluster: Cluster) -> None:
     """Fail unless all the members have the same hashes at the same log index."""
+    # A login doesn't survive a member's restart, so we always need a new one.
+    root = Client(cluster.leader())
+    root.log_in()
+    clients = {each.name: Client(each, root.token) for each in cluster.members}
 
     def applied() -> set[str]:
         return {status(client)["raftAppliedIndex"] for client in clients.values()}
