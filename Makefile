@@ -45,7 +45,7 @@ tools: ## Install the client suites' tools without running them (accepts SUITES)
 lint: ## Check formatting, lints, types, dependencies, the API, released fixtures, and the chart
 	scripts/gate.sh lint-format lint-clippy lint-rustdoc lint-other
 
-test-all: ## Run everything that CI runs, installing tools as needed
+test-all: ## Run both test tiers, the quick client suites, and the lints, installing tools as needed
 	scripts/gate.sh all
 
 openapi: ## Regenerate openapi/openapi.json and the table in docs/recipes.md

@@ -8,7 +8,6 @@
 # shellcheck disable=SC2329 # run_stage calls the stage functions by name.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-. scripts/tools.sh
 # Otherwise, a parent make process would pass its job limit on to Cargo.
 unset MAKEFLAGS
 
@@ -16,7 +15,7 @@ cargo=${CARGO:-cargo}
 target_dir=${CARGO_TARGET_DIR:-target}
 [[ $target_dir == /* ]] || target_dir=$PWD/$target_dir
 # Set NEXTEST to an empty string to use `cargo test` even if nextest is installed.
-nextest=${NEXTEST-$(command -v cargo-nextest || true)}
+nextest=${NEXTEST-$(. scripts/tools.sh && command -v cargo-nextest || true)}
 
 # The test targets that a plain `cargo test` doesn't run. They're built with the `gate` profile.
 slow_tests=(--locked -p quorate -p sim -p testkit -p bench -p age
@@ -24,8 +23,7 @@ slow_tests=(--locked -p quorate -p sim -p testkit -p bench -p age
 # `make faults` and `make age` run the long tests, and the simulation has its own stage.
 skip_simulation=(--skip guarantees_hold_for_all_seeds --skip each_seed_produces_unique)
 skip_long=(--skip ::long::)
-# Every lint enables the optional features, so that our crates are only checked one way.
-linted=(--workspace --locked --profile lint --features "seeded-bugs,short-rollback-window")
+linted=(--workspace --locked --profile lint)
 
 # Status 77 means that a tool is missing. In CI, the installer fails with a different status.
 or_skip() {
@@ -62,6 +60,8 @@ stage_optimized() {
 
 # Runs the ignored tests in the binaries that `cargo test` builds.
 stage_test_ignored() {
+    # One of them reads the whole workspace's dependencies without the network.
+    "$cargo" fetch --locked
     if [ -n "$nextest" ]; then
         # Most of these tests need the CPU, and they're unoptimized.
         run_nextest ignored --locked --run-ignored only --test-threads 3
@@ -71,8 +71,13 @@ stage_test_ignored() {
 }
 
 stage_test_processes() {
-    or_skip scripts/install.sh curl ip strace minio go-client etcd-3.4 etcd-3.5 etcd-3.6
-    local filters=(--include-ignored "${skip_long[@]}" "${skip_simulation[@]}")
+    local filters=("${skip_long[@]}" "${skip_simulation[@]}")
+    # Many of the ignored tests need Linux.
+    if [ "$(uname)" = Linux ]; then
+        or_skip scripts/install.sh curl ip strace minio go-client etcd-3.4 etcd-3.5 etcd-3.6
+        . scripts/tools.sh
+        filters+=(--include-ignored)
+    fi
     if [ -n "$nextest" ]; then
         run_nextest processes --cargo-profile gate "${slow_tests[@]}" -- "${filters[@]}"
     else
@@ -92,6 +97,7 @@ run_nextest() { # REPORT_NAME ARGUMENT...
 # The first run covers the default seeds, 0 to 9. The second covers ten more, which also include
 # every kind of condition, since a seed's last digit selects it.
 stage_test_simulation() {
+    . scripts/tools.sh
     local status=0 simulation=("$cargo" test --profile gate "${slow_tests[@]}" --quiet --)
     "${simulation[@]}" guarantees_hold_for_all_seeds each_seed_produces_unique || status=1
     QUORATE_SIM_FROM=$((($(test_seed) + 1) * 10)) "${simulation[@]}" guarantees_hold_for_all_seeds ||
@@ -111,6 +117,7 @@ stage_test_proto() {
 
 # With a cold cache these builds take minutes, which would count against a suite's time limit.
 stage_sdk_build() {
+    . scripts/tools.sh
     if has npm; then scripts/typescript_build.sh; fi
     if has mvn; then scripts/java_build.sh; fi
 }
@@ -124,6 +131,7 @@ stage_lint_clippy() {
     with_clippy check "${linted[@]}" --lib --bins --tests --examples --test it
     # Users build the SDK without the features that the server enables.
     with_clippy check --locked --profile lint -p quorate-client
+    with_clippy check "${linted[@]}" --features seeded-bugs,short-rollback-window --test it
 }
 
 # Including the examples lets rustdoc share its dependencies with clippy.
@@ -171,9 +179,9 @@ run_stage() (
 report() {
     echo "Stages:"
     cat "$TEST_REPORTS/stages"
-    if compgen -G "$TEST_REPORTS/*.xml" >/dev/null && has python3; then
+    if compgen -G "$TEST_REPORTS/*.xml" >/dev/null; then
         echo "Slowest tests:"
-        scripts/slowest_tests.py "$TEST_REPORTS"/*.xml
+        scripts/slowest_tests.py "$TEST_REPORTS"/*.xml || true
     fi
 }
 

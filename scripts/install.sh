@@ -15,6 +15,8 @@ dependency_plugin=org.apache.maven.plugins:maven-dependency-plugin:3.11.0
 cd "$root"
 
 export PIP_QUIET=1 PIP_DISABLE_PIP_VERSION_CHECK=1
+# The tools that we compile have their own target directories.
+unset CARGO_BUILD_BUILD_DIR
 
 main() {
     [ $# != 0 ] || { sed -n 2p scripts/install.sh >&2 && exit 2; }

@@ -96,7 +96,7 @@ def pytest_generate_tests(metafunc):
 
 
 def pytest_terminal_summary(terminalreporter, config):
-    options = [f"--sdk={mix}" for mix in config.option.sdk]
+    options = ["--numprocesses=0", *(f"--sdk={mix}" for mix in config.option.sdk)]
     if config.option.seed is not None:
         options.append(f"--seed={config.option.seed}")
     for outcome in ("failed", "error"):

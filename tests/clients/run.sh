@@ -90,7 +90,7 @@ suite() { # NAME COMMAND TOOLS
     read -ra needed <<<"$3"
     mkdir "$own"
     # gate.sh looks for the slowest tests in these reports.
-    [ -z "${TEST_REPORTS:-}" ] || export PYTEST_ADDOPTS=--junitxml=$TEST_REPORTS/$name.xml
+    [ -z "${TEST_REPORTS:-}" ] || export PYTEST_ADDOPTS="${PYTEST_ADDOPTS:-} --junitxml=$TEST_REPORTS/$name.xml"
     [ "$of" != etcd ] || member=(etcd-3.5 --log-level error)
     # The TTL is short because etcd-client's tests wait for an access token to expire.
     [ "$name" != etcd-client ] || member+=(--auth-token-ttl 6)
