@@ -271,6 +271,45 @@ async fn backups_that_are_ahead_of_cluster_stop_new_ones_and_are_never_pruned() 
         files(&ahead).iter().all(|file| kept.contains(file)),
         "{kept:?}"
     );
+    let status = run(&format!("status --endpoints {}", emptied.url)).output();
+    let status = String::from_utf8(status.expect("it runs").stdout).expect("text");
+    let newest = &ahead.last().expect("a backup").file;
+    assert!(
+        status.contains("has lost writes") && status.contains(newest),
+        "{status}"
+    );
+    run("snapshot restore backups --data-dir restored").fails_with(newest);
+}
+
+#[tokio::test]
+async fn manual_backup_after_a_jump_does_not_hide_lost_writes() {
+    let (dir, data) = fresh();
+    let run = |line: &str| quorate(dir.path(), line);
+    Server::start(&data, &[]).terminate().await;
+    let mut copy = Command::new("cp");
+    copy.arg("-a").arg(&data).arg(dir.path().join("emptied"));
+    copy.succeeds();
+    let server = Server::start(&data, &[]);
+    // The lock's session takes one revision before the jump.
+    for key in ["a", "b"] {
+        put_noise(&server.url, key).await;
+    }
+    run(&format!(
+        "snapshot save backups/ --endpoints {}",
+        server.url
+    ))
+    .succeeds();
+    server.terminate().await;
+    let ahead = listed(&mut run("snapshot list backups -w json")).remove(0);
+
+    let emptied = Server::start(&dir.path().join("emptied"), &[]);
+    run(&format!("lock a --endpoints {} -- true", emptied.url)).succeeds();
+    run(&format!(
+        "snapshot save backups/ --endpoints {}",
+        emptied.url
+    ))
+    .succeeds();
+    run("snapshot restore backups --data-dir restored").fails_with(&ahead.file);
 }
 
 #[tokio::test]

@@ -96,6 +96,9 @@ pub struct Header {
     /// restricts what the message may contain.
     #[prost(uint32, tag = "4")]
     pub version: u32,
+    /// A random number that the sender chose when it started, or 0 if it doesn't say.
+    #[prost(fixed64, tag = "5")]
+    pub process: u64,
 }
 /// Explains why a header was rejected. It's sent in the details of a FAILED_PRECONDITION status.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -970,10 +973,23 @@ pub struct ReportResponse {
     /// Whether disabling authentication would lock out the member's remote clients.
     #[prost(bool, tag = "41")]
     pub needs_authentication: bool,
-    /// The member's revision, if it knows that the revision has been raised to the clock-based floor
-    /// since the whole cluster last started. This is 0 otherwise.
+    /// The member's revision, if this process knows that the revision has been raised to the
+    /// clock-based floor. This is 0 otherwise.
     #[prost(int64, tag = "42")]
     pub raised_revision: i64,
+    /// The same number as in the member's headers.
+    #[prost(fixed64, tag = "43")]
+    pub process: u64,
+    /// The voters' processes that were running when the revision was raised to the floor.
+    #[prost(fixed64, repeated, tag = "44")]
+    pub floor_witnesses: ::prost::alloc::vec::Vec<u64>,
+    /// A backup in the member's backup target that has writes that the cluster has lost.
+    #[prost(string, optional, tag = "45")]
+    pub backup_with_lost_writes: ::core::option::Option<::prost::alloc::string::String>,
+    /// How much longer the leader's last poll about the floor is valid, in milliseconds. This is 0 on
+    /// other members.
+    #[prost(uint64, tag = "46")]
+    pub floor_trusted_ms: u64,
 }
 /// The validity period of the certificates in one file.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

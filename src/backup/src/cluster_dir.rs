@@ -17,6 +17,7 @@
 //! delete. Its file name still gives its sequence number, so we can tell when it's the newest.
 
 use std::fmt;
+use std::mem::replace;
 use std::time::UNIX_EPOCH;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -52,6 +53,14 @@ impl fmt::Display for Skipped {
         let (Self::Invalid(reason) | Self::Unreadable(reason)) = self;
         f.write_str(reason)
     }
+}
+
+/// Whether a backup has writes that its cluster has lost.
+pub(crate) enum Loss {
+    None,
+    /// The evidence depends on the members' clocks, so we keep the backup but raise no alarm.
+    Likely,
+    Certain,
 }
 
 /// A point-in-time listing of a cluster's directory.
@@ -176,6 +185,15 @@ impl ClusterDir {
                 earlier.revision
             );
         }
+        if let Some(earlier) = self.with_lost_writes(&newest.cluster)
+            && !newest.has_lost_writes
+        {
+            bail!(
+                "the cluster lost data after the backup {}, so the latest backup lacks some of \
+                 that one's writes; pass the file of whichever backup you want",
+                self.file_of(earlier)
+            );
+        }
         Ok(Some(newest))
     }
 
@@ -223,24 +241,34 @@ impl ClusterDir {
         (highest.revision > revision).then_some(highest)
     }
 
-    /// Exempts the backups that contain lost writes from retention, by recording them as manual.
-    pub(crate) async fn keep_forever(
-        &mut self,
-        has_lost_writes: impl Fn(&Manifest) -> bool,
-    ) -> Result<()> {
+    /// Returns the newest of the cluster's backups that are known to have writes that it lost.
+    pub(crate) fn with_lost_writes(&self, cluster: &str) -> Option<&Manifest> {
+        let is_match = |backup: &&Manifest| backup.has_lost_writes && backup.cluster == cluster;
+        self.backups.iter().rfind(is_match)
+    }
+
+    /// Records which backups have lost writes, and exempts them from retention by making them manual.
+    /// This only fails if retention could still delete one of them.
+    pub(crate) async fn mark_losses(&mut self, judge: impl Fn(&Manifest) -> Loss) -> Result<()> {
         for backup in &mut self.backups {
-            if backup.scheduled && has_lost_writes(backup) {
-                backup.scheduled = false;
-                let file = self.location.join(&backup.file);
-                let marked = write_manifest(&self.location, backup).await;
-                marked.with_context(|| {
-                    format!("backup {file} has writes that this cluster lost, but can't be marked")
-                })?;
-                tracing::error!(
+            match judge(backup) {
+                Loss::Certain if !backup.has_lost_writes => backup.has_lost_writes = true,
+                Loss::Likely if backup.scheduled => {}
+                Loss::Certain | Loss::Likely | Loss::None => continue,
+            }
+            let was_scheduled = replace(&mut backup.scheduled, false);
+            let file = self.location.join(&backup.file);
+            let marked = write_manifest(&self.location, backup).await;
+            match marked.with_context(|| {
+                format!("backup {file} has writes that this cluster lost, but can't be marked")
+            }) {
+                Ok(()) => tracing::error!(
                     %file,
                     "this backup has writes that the cluster has lost, so it will never be pruned; \
                      restore it if you need them"
-                );
+                ),
+                Err(error) if was_scheduled => return Err(error),
+                Err(error) => tracing::warn!("{error:#}"),
             }
         }
         Ok(())
@@ -248,14 +276,18 @@ impl ClusterDir {
 
     /// Writes a backup, reads it back to verify it, and then writes its manifest. If this fails,
     /// earlier backups are left untouched.
-    pub(crate) async fn add(&self, parts: Parts<'_>) -> Result<Manifest> {
+    pub(crate) async fn add(&mut self, parts: Parts<'_>) -> Result<Manifest> {
         let manifest = self.write(parts, false).await?;
         self.publish(&manifest).await?;
         Ok(manifest)
     }
 
     /// Writes a backup and verifies it. It doesn't count until it's [published](Self::publish).
-    pub(crate) async fn write(&self, mut parts: Parts<'_>, is_scheduled: bool) -> Result<Manifest> {
+    pub(crate) async fn write(
+        &mut self,
+        mut parts: Parts<'_>,
+        is_scheduled: bool,
+    ) -> Result<Manifest> {
         if let Some(path) = self.location.path() {
             let created = local_dir::create(path).await;
             created.with_context(|| format!("failed to create {}", self.location))?;
@@ -284,10 +316,22 @@ impl ClusterDir {
         })
     }
 
-    async fn write_verified(&self, file: &Location, parts: Parts<'_>) -> Result<BackupStatus> {
+    async fn write_verified(&mut self, file: &Location, parts: Parts<'_>) -> Result<BackupStatus> {
         file.write(parts).await?;
         let status = file.verify().await?;
-        self.check_revision(status.origin.cluster, status.state.revision)?;
+        let (cluster, state) = (status.origin.cluster, &status.state);
+        self.check_revision(cluster, state.revision)?;
+        let judge = |earlier: &Manifest| {
+            if earlier.is_of(cluster) && state.gaps.contains(Revision::new(earlier.revision)) {
+                Loss::Certain
+            } else {
+                Loss::None
+            }
+        };
+        // The new backup is good either way, and the scheduler checks again before it prunes.
+        if let Err(error) = self.mark_losses(judge).await {
+            tracing::warn!("{error:#}");
+        }
         Ok(status)
     }
 
@@ -419,7 +463,7 @@ mod tests {
     async fn interrupted_or_invalid_backup_leaves_no_files() {
         let dir = tempfile::tempdir().unwrap();
         let location = location_of(&dir);
-        let backups = ClusterDir::read(location.clone()).await.unwrap();
+        let mut backups = ClusterDir::read(location.clone()).await.unwrap();
         let broken = Err(anyhow::anyhow!("the stream broke"));
         for (end, reason) in [
             (broken, "the stream broke"),

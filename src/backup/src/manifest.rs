@@ -34,6 +34,10 @@ pub struct Manifest {
     /// Whether retention may delete the backup. This is set for backups that a member made on its
     /// schedule, unless they turn out to have writes that the cluster has lost.
     pub scheduled: bool,
+    /// Whether the backup has writes that the cluster has since lost. The cluster's revision soon
+    /// passes the backup's again, so we have to remember this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_lost_writes: bool,
 }
 
 impl Manifest {
@@ -50,6 +54,7 @@ impl Manifest {
             hash: status.hash(),
             version: status.origin.version.clone(),
             scheduled,
+            has_lost_writes: false,
         }
     }
 

@@ -13,7 +13,8 @@ use node::{BackupHealth, Handle};
 use tokio::runtime::{self, Runtime};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::cluster_dir::ClusterDir;
+use crate::cluster_dir::{ClusterDir, Loss};
+use crate::manifest::hexadecimal;
 use crate::{Location, Manifest, Parts, Retention, Target};
 
 /// How often to check whether this member has gained or lost leadership.
@@ -27,6 +28,9 @@ const BACKOFF_MAX: Duration = Duration::from_secs(600);
 /// The longest we'll sleep while the target has unrestored backups. Keeping this short lets the
 /// warning clear soon after an operator moves them.
 const UNRESTORED_PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// How long a starting member waits for the target's listing. The first round reports any failure.
+const LISTING_WAIT: Duration = Duration::from_secs(5);
 
 /// Where and how often to take backups, and which ones to keep.
 #[derive(Clone, Debug)]
@@ -88,10 +92,11 @@ fn lower_priority() {
 
 /// The cluster's revision just after this member started. No earlier backup can be ahead of it
 /// unless the cluster has lost data.
-#[derive(Clone, Copy)]
 struct Start {
     time_ms: u64,
     revision: Revision,
+    /// The backups that we saw ahead of the cluster, which is proof that needs no clock.
+    ahead: Vec<String>,
 }
 
 struct Task {
@@ -115,7 +120,7 @@ impl Task {
             self.member.maintenance().report_backups(idle.clone());
             sleep(LEADER_CHECK_INTERVAL).await;
             if self.member.status().leader.is_some() && self.is_responsible() {
-                self.run_while_responsible(start, idle.clone()).await;
+                self.run_while_responsible(&start, idle.clone()).await;
             }
         }
     }
@@ -123,9 +128,28 @@ impl Task {
     /// Finds out where the cluster stands, before new writes can hide that it has lost data.
     async fn start(&self) -> Start {
         let time_ms = self.member.wall_clock_ms();
+        let ahead = async {
+            let cluster = self.member.header().cluster_id;
+            let listing = timeout(LISTING_WAIT, ClusterDir::of(&self.schedule.target, cluster));
+            let Ok(Ok(dir)) = listing.await else {
+                return Vec::new();
+            };
+            let revision = self.first_confirmed_revision().await.get();
+            let ahead = dir.backups().iter().filter(|it| it.revision > revision);
+            ahead.map(|backup| backup.file.clone()).collect()
+        };
+        let (revision, ahead) = tokio::join!(self.first_confirmed_revision(), ahead);
+        Start {
+            time_ms,
+            revision,
+            ahead,
+        }
+    }
+
+    async fn first_confirmed_revision(&self) -> Revision {
         loop {
             if let Ok(revision) = self.confirmed_revision().await {
-                return Start { time_ms, revision };
+                return revision;
             }
             sleep(LEADER_CHECK_INTERVAL).await;
         }
@@ -136,7 +160,7 @@ impl Task {
             || self.member.status().leader == Some(self.member.header().member_id)
     }
 
-    async fn run_while_responsible(&self, start: Start, mut health: BackupHealth) {
+    async fn run_while_responsible(&self, start: &Start, mut health: BackupHealth) {
         let mut backoff = BACKOFF_MIN;
         let mut saved = None;
         while self.is_responsible() {
@@ -144,7 +168,7 @@ impl Task {
                 Ok(pause) => {
                     health.error = None;
                     backoff = BACKOFF_MIN;
-                    if health.unrestored.is_some() {
+                    if health.unrestored.is_some() || health.with_lost_writes.is_some() {
                         pause.min(UNRESTORED_PAUSE_MAX)
                     } else {
                         pause
@@ -170,7 +194,7 @@ impl Task {
     /// is allowed to continue, since it may still succeed.
     async fn watched_round(
         &self,
-        start: Start,
+        start: &Start,
         health: &mut BackupHealth,
         saved: &mut Option<Manifest>,
     ) -> Result<Duration> {
@@ -190,7 +214,7 @@ impl Task {
     /// round. `saved` is the last backup that this member took.
     async fn round(
         &self,
-        start: Start,
+        start: &Start,
         health: &mut BackupHealth,
         saved: &mut Option<Manifest>,
     ) -> Result<Duration> {
@@ -211,12 +235,22 @@ impl Task {
         // revision.
         let revision = self.confirmed_revision().await?;
         let gaps = self.member.cluster().revision_gaps();
-        let has_lost_writes = |backup: &Manifest| {
+        let judge = |backup: &Manifest| {
             let saved = Revision::new(backup.revision);
-            let was_ahead = backup.time_ms < start.time_ms && saved > start.revision;
-            backup.is_of(cluster) && (saved > revision || was_ahead || gaps.contains(saved))
+            if !backup.is_of(cluster) {
+                Loss::None
+            } else if saved > revision || gaps.contains(saved) || start.ahead.contains(&backup.file)
+            {
+                Loss::Certain
+            } else if backup.time_ms < start.time_ms && saved > start.revision {
+                Loss::Likely
+            } else {
+                Loss::None
+            }
         };
-        let kept = dir.keep_forever(has_lost_writes).await;
+        let kept = dir.mark_losses(judge).await;
+        let lost = dir.with_lost_writes(&hexadecimal(cluster));
+        health.with_lost_writes = lost.map(|backup| dir.file_of(backup).to_string());
         dir.check_revision(cluster, revision)?;
         kept?;
         match self.unrestored(&dir, cluster).await {

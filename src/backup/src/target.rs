@@ -144,8 +144,9 @@ impl Target {
         );
         let first = parts.try_next().await?.unwrap_or_default();
         let origin = BackupOrigin::read(&first).context("failed to read the snapshot header")?;
-        let dir = ClusterDir::of(location, origin.cluster).await?;
+        let mut dir = ClusterDir::of(location, origin.cluster).await?;
         let parts = stream::iter([Ok(first)]).chain(parts).boxed();
-        Ok(dir.file_of(&dir.add(parts).await?))
+        let backup = dir.add(parts).await?;
+        Ok(dir.file_of(&backup))
     }
 }

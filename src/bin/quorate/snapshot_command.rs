@@ -201,6 +201,12 @@ fn list(target: &str, format: Format) -> Result<()> {
     for reason in target.skipped() {
         eprintln!("Warning: {reason}");
     }
+    for backup in backups.iter().filter(|backup| backup.has_lost_writes) {
+        eprintln!(
+            "Warning: {} has writes that its cluster has lost",
+            backup.file
+        );
+    }
     // An empty list would claim that there are no backups.
     let is_unreadable = |reason| matches!(reason, &Skipped::Unreadable(_));
     ensure!(

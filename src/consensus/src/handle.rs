@@ -39,6 +39,7 @@ use crate::propose::pending::Pending;
 use crate::propose::submissions::Submission;
 use crate::snapshot::Flushed;
 use crate::stall::meter::Waits;
+use crate::stall::recent::RecentStall;
 use crate::stall::stage::Stage;
 use crate::types::{RaftLogId, ServerMetrics, Vote};
 use crate::{Config, Error, Leadership, ReadIndexError};
@@ -83,6 +84,7 @@ pub struct Shared {
     pub(crate) is_stopping: AtomicBool,
     /// The wait times for each storage stage.
     pub(crate) waits: Mutex<[Waits; Stage::ALL.len()]>,
+    pub(crate) recent_stall: Mutex<RecentStall>,
     /// How long recent log syncs took.
     pub(crate) syncs: Mutex<NearLimit>,
     /// The sender of the latest heartbeat, even if Raft hasn't processed that heartbeat yet.

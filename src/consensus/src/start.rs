@@ -363,6 +363,7 @@ fn serve(
         report_source: OnceLock::new(),
         is_stopping: AtomicBool::new(false),
         waits: Mutex::default(),
+        recent_stall: Mutex::default(),
         syncs: Mutex::default(),
         heartbeat_sender: Mutex::default(),
         down_leader: Mutex::default(),

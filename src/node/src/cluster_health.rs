@@ -24,7 +24,7 @@ use crate::context::Context;
 use crate::ids::WallClock;
 use crate::metrics::Metrics;
 use crate::peer_checks::clocks::Clocks;
-use crate::token_floor::TokenFloor;
+use crate::token_floor::{Moment, TokenFloor};
 use crate::traffic::ClusterTraffic;
 
 /// The minimum time between the start of one survey and the next. We need a limit because any user
@@ -272,17 +272,16 @@ pub(crate) struct Reporter {
 }
 
 impl ReportSource for Reporter {
-    fn report(&self, scope: ReportScope) -> Report {
-        let raised_revision = self.token_floor.raised_revision(&self.reader);
+    fn report(&self, scope: ReportScope, peer_restarts: u64) -> Report {
+        let now = Moment::now(peer_restarts);
         let brief = Report {
-            raised_revision: raised_revision.unwrap_or_default().get(),
             started_at_ms: self.started_at_ms,
             leads_since_ms: self.metrics.leads_since_ms.load(Ordering::Relaxed),
             wall_clock_ms: (self.wall_clock)(),
             clock_offset_ms: self.clocks.offset_ms(),
             is_exiting: self.is_exiting.load(Ordering::SeqCst),
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            ..Report::default()
+            ..self.token_floor.report(self.reader.revision(), now)
         };
         if scope == ReportScope::Brief {
             return brief;
@@ -306,6 +305,7 @@ impl ReportSource for Reporter {
             last_backup_ms: backups.newest_ms,
             backup_error: backups.error,
             unrestored_backups: backups.unrestored,
+            backup_with_lost_writes: backups.with_lost_writes,
             backup_target: self.backup_target.clone(),
             certificates: certificates.collect(),
             has_unusable_tls_files: self.metrics.has_unusable_tls_files.load(Ordering::Relaxed),

@@ -8,7 +8,7 @@ use state::Reader;
 use crate::metrics::Metrics;
 use crate::peer_checks::clocks::Clocks;
 use crate::proposer::Proposer;
-use crate::token_floor::TokenFloor;
+use crate::token_floor::{Moment, TokenFloor};
 use crate::writes::writer::Writer;
 
 /// Provides access to the replicated state on this member's behalf.
@@ -29,7 +29,14 @@ impl Context {
     /// Returns the latest time that a majority of the voters' clocks have reached, in Unix
     /// milliseconds. Returns `None` until this member has heard from a majority.
     pub(crate) fn majority_clock_ms(&self) -> Option<u64> {
-        let members = self.consensus.members();
+        let mut clocks = self.voter_clocks_ms();
+        // Unknown clocks sort as the earliest.
+        clocks.sort_unstable();
+        *clocks.iter().nth_back(clocks.len() / 2)?
+    }
+
+    /// Returns the time on each voter's clock, or `None` if this member hasn't heard from the voter.
+    pub(crate) fn voter_clocks_ms(&self) -> Vec<Option<u64>> {
         let clock_of = |id| {
             if id == self.identity.member {
                 Some(self.proposer.wall_clock_ms())
@@ -37,13 +44,12 @@ impl Context {
                 self.clocks.get(id)
             }
         };
-        let mut clocks: Vec<Option<u64>> = members
-            .iter()
-            .filter(|member| member.votes)
-            .map(|voter| clock_of(voter.id))
-            .collect();
-        // Unknown clocks sort as the earliest.
-        clocks.sort_unstable();
-        *clocks.iter().nth_back(clocks.len() / 2)?
+        let members = self.consensus.members();
+        let voters = members.iter().filter(|member| member.votes);
+        voters.map(|voter| clock_of(voter.id)).collect()
+    }
+
+    pub(crate) fn now(&self) -> Moment {
+        Moment::now(self.consensus.peer_restarts())
     }
 }

@@ -127,6 +127,13 @@ pub enum Unavailable {
         "etcdserver: the write took effect, but the member cannot return its keys: do not repeat it"
     )]
     ResponseDropped,
+    /// The member can't issue a safe fencing token, and the request had no effect. etcd has no
+    /// equivalent error.
+    #[error(
+        "cannot issue a fencing token, because most members are missing or have clocks that are \
+         behind the cluster's revision; start the missing members and correct the clocks"
+    )]
+    ClocksBehind,
 }
 
 impl From<consensus::NotLeading> for Unavailable {
@@ -141,7 +148,7 @@ impl Unavailable {
     pub const fn outcome_unknown(self) -> bool {
         match self {
             Self::LeaderChanged | Self::Timeout | Self::Stopped | Self::ResponseDropped => true,
-            Self::NoLeader | Self::TooManyRequests | Self::Draining => false,
+            Self::NoLeader | Self::TooManyRequests | Self::Draining | Self::ClocksBehind => false,
         }
     }
 }

@@ -312,6 +312,12 @@ impl Handle {
         self.context().consensus.stall()
     }
 
+    /// Returns whether this member has been stalled or paused in the last few seconds.
+    #[must_use]
+    pub fn has_just_stalled(&self) -> bool {
+        self.context().consensus.has_just_stalled()
+    }
+
     /// Returns how long a storage stage has had work to do without making progress.
     #[must_use]
     pub fn storage_wait(&self, stage: consensus::Stage) -> Duration {

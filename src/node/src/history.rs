@@ -16,6 +16,10 @@ impl History for StateHistory {
         self.0.compact_revision()
     }
 
+    fn floor_after(&self, revision: Revision) -> Option<Revision> {
+        self.0.revision_gaps().floor_after(revision)
+    }
+
     fn changes(&self, from: Revision, bytes_max: usize) -> Result<Vec<Change>, HistoryError> {
         self.0
             .changes(from, bytes_max)

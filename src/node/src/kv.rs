@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering;
 
 use model::{
     Command, DeleteRequest, DeleteResponse, EffectivePermissions, FixedBound, Identity, Op,
-    PermissionKind, PutRequest, PutResponse, RangeRequest, RangeResponse, Rejection, TxnRequest,
-    TxnResponse,
+    PermissionKind, PutRequest, PutResponse, RangeRequest, RangeResponse, Rejection, Revision,
+    TxnRequest, TxnResponse,
 };
 use state::price::RESPONSE_BYTES_MAX;
 use state::{Outcome, ReadError, Reader};
@@ -332,7 +332,9 @@ impl Handle {
         let phase = self.slow_requests().begin(Cause::StoreRead, || {
             format!("range {}", describe_range(&keys))
         });
+        let revision = range.revision;
         let response = self.read_range(identity, range, memory).await;
+        let response = response.and_then(|read| self.reject_skipped(revision).map(|()| read));
         let metrics = &self.context().metrics;
         let durations = if response.is_ok() {
             &metrics.ranges_read
@@ -347,6 +349,16 @@ impl Handle {
             .for_each(|kv| self.inner().large_values.share_kv(kv));
         permission.check_again(&self.auth().current())?;
         Ok(response)
+    }
+
+    /// Rejects a revision that the cluster skipped, since the client must have seen it in a history
+    /// that was lost. Call this after the read, or a jump could come in between.
+    pub(crate) fn reject_skipped(&self, revision: Revision) -> Result<(), Error> {
+        let reader = &self.context().reader;
+        if revision > Revision::ZERO && reader.revision_gaps().contains(revision) {
+            return Err(Rejection::Compacted.into());
+        }
+        Ok(())
     }
 
     async fn read_range(

@@ -100,6 +100,8 @@ pub struct BackupHealth {
     /// If this cluster started out empty, the directory in the backup target that an earlier
     /// cluster left behind.
     pub unrestored: Option<String>,
+    /// A backup that has writes that this cluster has lost.
+    pub with_lost_writes: Option<String>,
 }
 
 /// The status of external token issuers. The default value describes a member that doesn't have

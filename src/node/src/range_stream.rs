@@ -109,6 +109,7 @@ impl RangeStream {
         self.handle.auth().permit_read(&self.identity, &rest)?;
         if self.request.count_only {
             let count = self.count(rest, self.request.revision).await?;
+            self.handle.reject_skipped(self.request.revision)?;
             return Ok(Some(RangePart {
                 kvs: Vec::new(),
                 end: Some(count),
@@ -116,6 +117,7 @@ impl RangeStream {
         }
         let page = self.read(rest).await?;
         if self.sent == 0 {
+            self.handle.reject_skipped(self.request.revision)?;
             self.revision = page.revision;
             self.request.revision = page.at;
         }

@@ -247,9 +247,9 @@ problems! {
          write was applied. Retry it only if the operation's retry rule (`x-retry`) allows, since \
          a duplicate could overwrite a later write.";
     NotReady("not-ready", SERVICE_UNAVAILABLE, "Member not ready"):
-        "The member is shutting down, or can't load the signing keys for your access token's \
-         issuer. Try another member, or retry later. If `outcome` is `unknown`, the write may \
-         have been applied.";
+        "The member is shutting down, can't load the signing keys for your access token's \
+         issuer, or needs correct clocks to issue a fencing token. Try another member, or retry \
+         later. If `outcome` is `unknown`, the write may have been applied.";
     DeadlineExceeded("deadline-exceeded", GATEWAY_TIMEOUT, "Deadline exceeded"):
         "The request didn't complete in time. If `outcome` is `unknown`, the write may have been \
          applied or may still be applied later. Retry it only if the operation's retry rule \

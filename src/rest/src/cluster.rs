@@ -51,6 +51,8 @@ struct Member {
     /// The directory in the backup target that holds an earlier cluster's backups. Reported as a
     /// finding.
     unrestored_backups: Option<String>,
+    /// A backup that has writes that the cluster has lost. Reported as a finding.
+    backup_with_lost_writes: Option<String>,
     /// The member's certificates. Any that are about to expire are reported as findings.
     certificates: Vec<CertificateValidity>,
     /// Whether the member failed to reload its TLS files. Reported as a finding.
@@ -195,6 +197,9 @@ pub(crate) async fn show(
             unrestored_backups: report
                 .as_ref()
                 .and_then(|report| report.unrestored_backups.clone()),
+            backup_with_lost_writes: report
+                .as_ref()
+                .and_then(|report| report.backup_with_lost_writes.clone()),
             certificates,
             lacks_authentication: !rest.handle().auth().is_enabled()
                 && report

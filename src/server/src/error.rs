@@ -117,6 +117,7 @@ const fn code_of_unavailable(unavailable: Unavailable) -> Code {
         | Unavailable::LeaderChanged
         | Unavailable::Timeout
         | Unavailable::Draining
+        | Unavailable::ClocksBehind
         | Unavailable::Stopped => Code::Unavailable,
         // We avoid `Unavailable` here because it would invite a retry.
         Unavailable::ResponseDropped => Code::Unknown,

@@ -56,6 +56,7 @@ mod tests {
             from: 1,
             to: 2,
             version: 1,
+            process: 0,
         }
     }
 

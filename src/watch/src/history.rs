@@ -15,6 +15,10 @@ pub trait History: Send + Sync + 'static {
     /// must not block.
     fn compact_revision(&self) -> Revision;
 
+    /// If the store jumped over `revision`, returns the revision that it jumped to. This must not
+    /// block.
+    fn floor_after(&self, revision: Revision) -> Option<Revision>;
+
     /// Returns complete changes in ascending order and without gaps, starting at `from`.
     ///
     /// The result contains as many changes as will fit in `bytes_max` bytes of keys and values,

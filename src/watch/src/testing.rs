@@ -34,6 +34,8 @@ struct Inner {
     compact_revision: Revision,
     /// The revision that the store was bumped to without any changes.
     set_to: Revision,
+    /// The last revision before each jump, and the one that it led to.
+    jumps: Vec<(Revision, Revision)>,
     /// The maximum number of revisions per read, or zero for no limit.
     read_max: usize,
     reads: usize,
@@ -137,6 +139,14 @@ impl TestStore {
         inner.compact_revision = inner.set_to;
     }
 
+    /// Raises the revision to `floor` without compacting.
+    pub(crate) fn jump(&self, floor: Revision) {
+        let mut inner = self.0.lock();
+        let last = inner.revision();
+        inner.jumps.push((last, floor));
+        inner.set_to = floor;
+    }
+
     /// Returns how many times changes have been read.
     pub(crate) fn reads(&self) -> usize {
         self.0.lock().reads
@@ -173,6 +183,13 @@ impl History for Arc<TestStore> {
 
     fn compact_revision(&self) -> Revision {
         self.0.lock().compact_revision
+    }
+
+    fn floor_after(&self, revision: Revision) -> Option<Revision> {
+        let inner = self.0.lock();
+        let mut jumps = inner.jumps.iter().copied();
+        let (_, floor) = jumps.find(|(last, floor)| *last < revision && revision < *floor)?;
+        Some(floor)
     }
 
     fn changes(&self, from: Revision, bytes_max: usize) -> Result<Vec<Change>, HistoryError> {

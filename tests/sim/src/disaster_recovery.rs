@@ -12,6 +12,7 @@
 mod claimants;
 mod mistakes;
 mod recovery_mistakes;
+mod rollbacks;
 
 use std::time::Duration;
 
@@ -22,6 +23,7 @@ use tokio::time::{Instant, sleep, timeout};
 use self::claimants::Claimants;
 use self::mistakes::Mistake;
 use self::recovery_mistakes::RecoveryMistake;
+use self::rollbacks::Rollback;
 use crate::cluster::{Cluster, ExitCause};
 use crate::convert::prefixed;
 use crate::invariants::Invariants;
@@ -50,8 +52,8 @@ enum Disaster {
     FalseAlarm,
     /// Every disk is lost, but there's a backup.
     Restoration,
-    /// Every disk is rolled back to a snapshot, and one member's clock is wrong.
-    VolumeRollback,
+    /// Most or all of the disks are rolled back to a snapshot.
+    VolumeRollback(Rollback),
     /// The operator makes a mistake during a recovery.
     RecoveryMistake(RecoveryMistake),
     /// The operator makes a mistake on a minority of the members in a healthy cluster.
@@ -63,7 +65,9 @@ const DISASTERS: &[Disaster] = &[
     Disaster::LostMajority,
     Disaster::FalseAlarm,
     Disaster::Restoration,
-    Disaster::VolumeRollback,
+    Disaster::VolumeRollback(Rollback::SlowClock),
+    Disaster::VolumeRollback(Rollback::SlowClockAndLateVoter),
+    Disaster::VolumeRollback(Rollback::CutOffVoter),
     Disaster::RecoveryMistake(RecoveryMistake::FlagOnAll),
     Disaster::RecoveryMistake(RecoveryMistake::FlagBesideSuccessor),
     Disaster::RecoveryMistake(RecoveryMistake::TwoSuccessors),
@@ -100,10 +104,8 @@ pub(crate) async fn check(seed: u64, cluster: &Cluster) {
         let node = rng.pick(&cluster.nodes());
         tokens.take(cluster, node).await;
         let mut claimants = Claimants::claim(seed, cluster).await;
-        if disaster == Disaster::VolumeRollback {
-            // Each member saves a copy of its disks when it starts.
-            kill_all(cluster);
-            all_serve(cluster, &Recording::default()).await;
+        if let Disaster::VolumeRollback(rollback) = disaster {
+            rollbacks::strike(rollback, &mut rng, cluster, &mut claimants).await;
         }
         claimants.take_new_token().await;
         // Every member needs the claims, since any of them may become the source of a backup.
@@ -141,7 +143,7 @@ pub(crate) async fn check(seed: u64, cluster: &Cluster) {
         Disaster::LostMajority
         | Disaster::FalseAlarm
         | Disaster::Restoration
-        | Disaster::VolumeRollback
+        | Disaster::VolumeRollback(_)
         | Disaster::RecoveryMistake(_) => TIMEOUT,
     };
     if timeout(limit, recover).await.is_err() {
@@ -165,7 +167,8 @@ async fn strike(
     match disaster {
         Disaster::LostMajority => return Some(lose_majority(rng, cluster).await),
         Disaster::Restoration => return Some(restore(rng, cluster)),
-        Disaster::VolumeRollback => roll_back(rng, cluster),
+        // A rollback needs the claimants, so it has already happened.
+        Disaster::VolumeRollback(_) => {}
         Disaster::RecoveryMistake(mistake) => {
             recovery_mistakes::make(mistake, rng, cluster, tokens).await;
         }
@@ -235,21 +238,6 @@ fn restore(rng: &mut Rng, cluster: &Cluster) -> Invariants {
         cluster.restore(*node, &backup, &nodes, None);
     }
     Invariants::watch(cluster)
-}
-
-fn roll_back(rng: &mut Rng, cluster: &Cluster) {
-    let voters = cluster.voters();
-    kill_all(cluster);
-    let nodes = cluster.nodes();
-    nodes.iter().for_each(|node| cluster.roll_disks_back(*node));
-    if nodes
-        .iter()
-        .filter(|node| voters.contains_key(node))
-        .count()
-        == voters.len().max(3)
-    {
-        cluster.configure(rng.pick(&nodes), |setup| setup.late = 3_600_000);
-    }
 }
 
 /// Makes one member continue alone while the others are paused. Once they resume, they must yield

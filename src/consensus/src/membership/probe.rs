@@ -88,7 +88,7 @@ pub(crate) fn non_member_header(reply: &ProbeResponse, from: MemberId) -> Header
         cluster_id: reply.cluster_id,
         from: from.get(),
         to: reply.leader_id,
-        version: 0,
+        ..Header::default()
     }
 }
 

@@ -12,6 +12,7 @@ pub(crate) mod network;
 pub(crate) mod pipeline;
 mod read_ahead;
 pub(crate) mod reports;
+mod restarts;
 pub(crate) mod service;
 
 use std::collections::BTreeMap;
@@ -34,6 +35,7 @@ use crate::membership::stuck_members::StuckMembers;
 use crate::near_limit::NearLimit;
 use crate::peers::counted_peer::CountedPeer;
 use crate::peers::metrics::Metrics;
+use crate::peers::restarts::Restarts;
 use crate::snapshot::log_retention::LogRetention;
 use crate::types::Vote;
 
@@ -45,6 +47,9 @@ pub(crate) struct Peers {
 
 struct Shared {
     identity: Owner,
+    /// Tells this run of the member apart from its other runs. It's never zero.
+    process: u64,
+    restarts: Restarts,
     timing: Timing,
     roster: Roster,
     dialer: Arc<dyn Dialer>,
@@ -78,6 +83,8 @@ impl Peers {
         let log_retention = LogRetention::default();
         let shared = Shared {
             identity,
+            process: crate::runtime::secret()[0] | 1,
+            restarts: Restarts::default(),
             timing,
             roster,
             dialer,
@@ -129,6 +136,14 @@ impl Peers {
         &*self.shared.dialer
     }
 
+    pub(crate) fn process(&self) -> u64 {
+        self.shared.process
+    }
+
+    pub(crate) fn restarts(&self) -> &Restarts {
+        &self.shared.restarts
+    }
+
     pub(crate) fn timing(&self) -> Timing {
         self.shared.timing
     }
@@ -165,6 +180,7 @@ impl Peers {
             from: self.shared.identity.member.get(),
             to,
             version: self.shared.roster.cluster_version().get(),
+            process: self.shared.process,
         }
     }
 

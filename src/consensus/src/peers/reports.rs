@@ -16,8 +16,8 @@ pub trait ReportSource: Send + Sync {
     /// Returns this member's report, without the parts that consensus fills in, such as log
     /// indexes, revisions, and silent members.
     ///
-    /// `leads_since_ms` may be left over from an earlier term.
-    fn report(&self, scope: ReportScope) -> Report;
+    /// `leads_since_ms` and `floor_trusted_ms` are only passed on while this member leads.
+    fn report(&self, scope: ReportScope, peer_restarts: u64) -> Report;
 }
 
 impl Handle {
@@ -33,20 +33,28 @@ impl Handle {
         );
     }
 
+    /// Returns a number that increases whenever a request comes from a peer that has restarted.
+    #[must_use]
+    pub fn peer_restarts(&self) -> u64 {
+        self.peers.restarts().count()
+    }
+
     /// Returns this member's status report.
     #[must_use]
     pub fn own_report(&self, scope: ReportScope) -> Report {
         let report = self
             .report_source
             .get()
-            .map(|source| source.report(scope))
+            .map(|source| source.report(scope, self.peer_restarts()))
             .unwrap_or_default();
         let status = self.status();
         let leads = status.leader == Some(self.config.member);
         Report {
+            process: self.peers.process(),
             committed: status.committed.get(),
             applied: status.applied.get(),
             leads_since_ms: if leads { report.leads_since_ms } else { 0 },
+            floor_trusted_ms: if leads { report.floor_trusted_ms } else { 0 },
             silent: if leads { self.silent() } else { Vec::new() },
             stuck: self.stuck().into_iter().filter(|_| leads).collect(),
             leader_priority: self.config.leader_priority,

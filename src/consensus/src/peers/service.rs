@@ -64,6 +64,8 @@ impl Service {
         self.check_cluster_version(&header)?;
         if self.handle.applied.roster.has(header.from) {
             self.handle.recent_callers.lock().insert(header.from);
+            let restarts = self.handle.peers.restarts();
+            restarts.observe(header.from, header.process);
         }
         Ok(header)
     }

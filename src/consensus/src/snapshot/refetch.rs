@@ -220,6 +220,7 @@ impl FetchContext {
             to: member,
             // The cluster version is only stored in the state, so we have to send the default.
             version: ClusterVersion::default().get(),
+            process: 0,
         };
         let chunks = dialer
             .dial(urls)

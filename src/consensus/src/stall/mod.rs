@@ -6,6 +6,7 @@
 //! stalled member. None of this requires disk access.
 
 pub(crate) mod meter;
+pub(crate) mod recent;
 pub(crate) mod stage;
 pub(crate) mod watchdog;
 
@@ -58,6 +59,13 @@ impl Handle {
     #[must_use]
     pub fn stall(&self) -> Option<Stall> {
         self.stalls().next()
+    }
+
+    /// Returns whether this member has been stalled or paused in the last few seconds. If so, peers
+    /// and proxies may have given up on its connections.
+    #[must_use]
+    pub fn has_just_stalled(&self) -> bool {
+        self.recent_stall.lock().is_recent()
     }
 
     /// Returns whether this member has a stalled disk and isn't the leader. If so, clients should

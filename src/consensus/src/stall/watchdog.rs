@@ -92,7 +92,7 @@ impl Watchdog {
 
     fn check(&mut self) {
         self.measure();
-        self.log_stall();
+        self.record_stall();
         let Some(timeout) = self.handle.config.disk_stall_timeout else {
             return;
         };
@@ -135,9 +135,10 @@ impl Watchdog {
         *self.handle.waits.lock() = self.meters.each_ref().map(Meter::waits);
     }
 
-    fn log_stall(&mut self) {
+    fn record_stall(&mut self) {
         let stall = self.handle.stall();
         let stage = stall.map(|stall| stall.stage);
+        self.handle.recent_stall.lock().check(stage);
         if std::mem::replace(&mut self.stalled, stage) == stage {
             return;
         }

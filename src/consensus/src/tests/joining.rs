@@ -293,6 +293,7 @@ async fn empty_member_does_not_bootstrap_while_existing_cluster_contacts_it() {
             from: 2,
             to: 3,
             version: 0,
+            process: 0,
         });
         let request = pb::AppendRequest {
             header,
@@ -338,6 +339,7 @@ async fn wiped_members_do_not_bootstrap_once_a_peer_has_called_any_of_them() {
             from: 4,
             to: 5,
             version: 0,
+            process: 0,
         }),
         ..pb::AppendRequest::default()
     };

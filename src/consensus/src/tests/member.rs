@@ -279,6 +279,7 @@ async fn member_stops_on_unsupported_cluster_version() {
             from: 0xb2,
             to: 0xa1,
             version: cluster_version.get(),
+            process: 0,
         };
         let request = HashKeysRequest {
             header: Some(header),

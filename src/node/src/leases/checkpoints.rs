@@ -221,6 +221,7 @@ impl Checkpoints {
                         | Unavailable::TooManyRequests
                         | Unavailable::ResponseDropped
                         | Unavailable::Draining
+                        | Unavailable::ClocksBehind
                         | Unavailable::Stopped),
                     ) => other,
                 };

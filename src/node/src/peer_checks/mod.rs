@@ -17,9 +17,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use admission::LogThrottle;
-use consensus::{Member, ReportScope};
-use futures::future::join_all;
-use model::{AlarmKind, MemberId, Revision};
+use consensus::{Member, Report, ReportScope};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use model::{AlarmKind, MemberId};
 use state::Reader;
 use tokio::sync::watch as latest;
 use tokio::time::{Instant, MissedTickBehavior, interval};
@@ -28,6 +29,7 @@ use crate::config::MaintenanceConfig;
 use crate::context::Context;
 use crate::handle::Handle;
 use crate::tasks::Tasks;
+use crate::token_floor::Poll;
 use verdict::{AlarmPolicy, Verdict};
 
 /// How often each member polls the voters for their revisions and clocks.
@@ -97,9 +99,19 @@ async fn compare_revisions(context: &Context, config: MaintenanceConfig) {
     }
 }
 
-/// Updates what this member knows about the other voters' clocks and the floor for fencing tokens.
-pub(crate) async fn refresh(context: &Context) {
-    exchange(context).await;
+/// Asks the voters about the floor for fencing tokens, until `is_enough` or until none are left.
+pub(crate) async fn poll_floor(context: &Context, is_enough: impl Fn(&Poll) -> bool) -> Poll {
+    let voters = voters(&context.consensus.members());
+    let (mut poll, _) = start_poll(context, &voters);
+    let mut answers = ask(context, &voters);
+    while !is_enough(&poll)
+        && let Some(answer) = answers.next().await
+    {
+        if let Some((voter, report, _)) = answer {
+            context.token_floor.count(&mut poll, voter, &report);
+        }
+    }
+    poll
 }
 
 /// Fetches the other voters' reports, records their clocks and floors, and returns a verdict on
@@ -107,6 +119,36 @@ pub(crate) async fn refresh(context: &Context) {
 async fn exchange(context: &Context) -> Verdict {
     let own = context.identity.member;
     let voters = voters(&context.consensus.members());
+    // Take our own samples first, because a single unresponsive voter holds up the verdict.
+    let (mut poll, own_report) = start_poll(context, &voters);
+    let mut samples = BTreeMap::from([(own, own_report.revisions)]);
+    let mut offsets_ms = Vec::new();
+    let mut answers = ask(context, &voters);
+    while let Some(answer) = answers.next().await {
+        if let Some((voter, report, offset_ms)) = answer {
+            context.token_floor.count(&mut poll, voter, &report);
+            offsets_ms.push(offset_ms);
+            samples.insert(voter, report.revisions);
+        }
+    }
+    context.clocks.compare(&voters, offsets_ms);
+    revisions::judge(own, &voters, &samples)
+}
+
+/// Returns a poll that has counted this member's own report, along with that report.
+fn start_poll(context: &Context, voters: &BTreeSet<MemberId>) -> (Poll, Report) {
+    let report = context.consensus.own_report(ReportScope::Brief);
+    let mut poll = Poll::new(context.now(), voters.clone(), report.process);
+    (context.token_floor).count(&mut poll, context.identity.member, &report);
+    (poll, report)
+}
+
+/// Requests the other voters' reports and records their clocks. Each answer comes with this member's
+/// offset from that voter's clock, in milliseconds.
+fn ask(
+    context: &Context,
+    voters: &BTreeSet<MemberId>,
+) -> FuturesUnordered<impl Future<Output = Option<(MemberId, Report, i64)>>> {
     let request = |voter: MemberId| async move {
         let sent_ms = context.proposer.wall_clock_ms();
         let report = context
@@ -115,22 +157,12 @@ async fn exchange(context: &Context) -> Verdict {
             .await?;
         let received_ms = context.proposer.wall_clock_ms();
         context.clocks.record(voter, report.wall_clock_ms);
-        if report.raised_revision > 0 {
-            let revision = Revision::new(report.raised_revision);
-            context.token_floor.learn(revision);
-        }
         let offset_ms = clocks::offset_ms(sent_ms, report.wall_clock_ms, received_ms);
-        Some((offset_ms, (voter, report.revisions)))
+        Some((voter, report, offset_ms))
     };
-    // Take our own samples first, because a single unresponsive voter holds up all the responses.
-    let own_samples = context.consensus.own_report(ReportScope::Brief).revisions;
-    let others = voters.iter().copied().filter(|voter| *voter != own);
-    let responses = join_all(others.map(request)).await;
-    let (offsets_ms, mut samples): (Vec<_>, BTreeMap<_, _>) =
-        responses.into_iter().flatten().unzip();
-    context.clocks.compare(&voters, offsets_ms);
-    samples.insert(own, own_samples);
-    revisions::judge(own, &voters, &samples)
+    let voters = voters.iter().copied();
+    let others = voters.filter(|voter| *voter != context.identity.member);
+    others.map(request).collect()
 }
 
 fn voters(members: &[Member]) -> BTreeSet<MemberId> {

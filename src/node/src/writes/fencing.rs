@@ -1,9 +1,9 @@
 //! Keeps fencing tokens from going backward when the cluster has lost some of its history.
 //!
 //! Members can't tell an ordinary restart from one on wiped or rolled-back disks. So before the
-//! first `/v1` token after *any* start of the whole cluster, a member raises the revision to a floor
-//! that's derived from the clocks. Only running members remember that this was done. They pass the
-//! knowledge on in their reports, so it survives a rolling restart but not a cold start.
+//! first `/v1` token after a majority of the voters have restarted together, a member raises the
+//! revision to a floor that's derived from the clocks. Only running members remember that this was
+//! done (see `token_floor.rs`), so it survives a rolling restart but not a cold start.
 //!
 //! A restore or recovery is known to lose history, so we also reject the tokens that it inherited
 //! (see [`state::Reader::is_superseded`]).
@@ -19,6 +19,7 @@ use tokio::time::timeout;
 use crate::error::{Error, Unavailable};
 use crate::handle::Handle;
 use crate::peer_checks;
+use crate::token_floor::Poll;
 
 impl Handle {
     /// Rejects a command that relies on a superseded session, and raises the revision first if the
@@ -31,10 +32,7 @@ impl Handle {
         let context = self.context();
         let presented = recipe.and_then(recipes::Command::presented_token);
         let needs_floor = recipe.is_some_and(recipes::Command::issues_token)
-            && context
-                .token_floor
-                .raised_revision(&context.reader)
-                .is_none();
+            && !context.token_floor.is_trusted(context.now());
         let is_fenced = presented.is_some() || matches!(command, Command::Guarded { .. });
         // A member that's just joining knows neither the marks nor the cluster version.
         if (needs_floor || is_fenced) && !context.token_floor.has_caught_up.load(Ordering::Relaxed)
@@ -123,33 +121,56 @@ impl Handle {
 
     async fn raise_floor(&self) -> Result<(), Unavailable> {
         let context = self.context();
-        let (floor, reader) = (&context.token_floor, &context.reader);
+        let floor = &context.token_floor;
         let _raising = floor.raising.acquire().await;
-        if floor.raised_revision(reader).is_some() {
+        // The floor is usually fine, and then a voter that's down mustn't hold up the claim.
+        let is_enough = |poll: &Poll| poll.has_majority() || poll.is_confirmed();
+        if floor.is_trusted(context.now())
+            || (peer_checks::poll_floor(context, is_enough).await).is_confirmed()
+        {
             return Ok(());
         }
-        // The voters' reports give us their clocks, and tell us if the work is already done.
-        peer_checks::refresh(context).await;
         self.catch_up().await?;
-        if floor.raised_revision(reader).is_some() {
+        // If we read this after the clocks, another member's jump could make them look behind.
+        let from = context.reader.revision();
+        let poll = peer_checks::poll_floor(context, Poll::is_confirmed).await;
+        if poll.is_confirmed() {
             return Ok(());
         }
-        let from = reader.revision();
-        let time_ms = context.majority_clock_ms().ok_or(Unavailable::NoLeader)?;
-        let Some(to) = revision_by_clock(time_ms).filter(|to| *to > from) else {
+        // Otherwise, a member that only reaches the leader would jump again whenever its trust expired.
+        if !poll.has_majority() {
+            return Err(Unavailable::NoLeader);
+        }
+        if let Some(to) = self.floor_above(from)? {
+            let command = Command::Cluster(ClusterRecord::RevisionFloor(to));
+            let raised = context.proposer.propose_as_cluster(command).await;
+            raised.map_err(not_proposed)?;
+            tracing::info!(%from, %to, "raised the revision so that fencing tokens keep increasing");
+        } else {
             tracing::warn!(
                 "cannot derive a revision above {from} from the members' clocks, so fencing \
                  tokens will go backward if the cluster has lost data; check the clocks"
             );
-            floor.learn(from);
-            return Ok(());
-        };
-        let command = Command::Cluster(ClusterRecord::RevisionFloor(to));
-        let raised = context.proposer.propose_as_cluster(command).await;
-        raised.map_err(not_proposed)?;
-        floor.learn(to);
-        tracing::info!(%from, %to, "raised the revision so that fencing tokens keep increasing");
+        }
+        floor.raise(&poll);
         Ok(())
+    }
+
+    /// Returns the revision that a majority's clocks have reached, or `None` if no voter's clock is
+    /// past `revision`. In that case it's the revision that's ahead, so waiting wouldn't help.
+    fn floor_above(&self, revision: Revision) -> Result<Option<Revision>, Unavailable> {
+        let context = self.context();
+        let above = |time_ms| revision_by_clock(time_ms).filter(|floor| *floor > revision);
+        let time_ms = context.majority_clock_ms().ok_or(Unavailable::NoLeader)?;
+        if let Some(floor) = above(time_ms) {
+            return Ok(Some(floor));
+        }
+        let is_behind = |clock: Option<u64>| clock.is_some_and(|time_ms| above(time_ms).is_none());
+        if context.voter_clocks_ms().into_iter().all(is_behind) {
+            Ok(None)
+        } else {
+            Err(Unavailable::ClocksBehind)
+        }
     }
 }
 

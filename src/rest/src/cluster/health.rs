@@ -52,6 +52,7 @@ impl Observations<'_> {
             .map(|alarm| self.alarm_finding(*alarm))
             .collect();
         findings.extend(self.members.iter().find_map(unrestored_finding));
+        findings.extend(self.members.iter().find_map(lost_writes_finding));
         findings.extend(self.members.iter().flat_map(member_findings));
         for member in self.members {
             let finding = |certificate| certificate_finding(member, certificate, self.now_ms);
@@ -458,6 +459,19 @@ fn unrestored_finding(member: &Member) -> Option<Finding> {
     ))
 }
 
+fn lost_writes_finding(member: &Member) -> Option<Finding> {
+    let backup = member.backup_with_lost_writes.as_ref()?;
+    Some(Finding::warning(
+        format!(
+            "This cluster has lost writes that {} found in the backup {backup}",
+            name_of(member)
+        ),
+        "Restore that backup; see docs/operations/runbooks.md#quoraterevisionfell. If you don't \
+         need the lost writes, move each backup that \"quorate snapshot list\" warns about out of \
+         the backup target, along with its manifest",
+    ))
+}
+
 fn recovery_finding(recovery: &Succession) -> Option<Finding> {
     let former = recovery.cluster.get();
     recovery.needs_confirmation().then(|| {
@@ -556,6 +570,7 @@ mod tests {
             shown,
             backup_target: None,
             unrestored_backups: None,
+            backup_with_lost_writes: None,
             certificates: Vec::new(),
             has_unusable_tls_files: false,
             has_unreadable_secrets: false,

@@ -182,7 +182,7 @@ const fn kind_of_unavailable(unavailable: Unavailable) -> Kind {
         // Writes through this API return too few keys to trigger this.
         Unavailable::ResponseDropped => Kind::Internal,
         Unavailable::TooManyRequests => Kind::TooManyRequests,
-        Unavailable::Draining | Unavailable::Stopped => Kind::NotReady,
+        Unavailable::Draining | Unavailable::Stopped | Unavailable::ClocksBehind => Kind::NotReady,
     }
 }
 

@@ -32,9 +32,16 @@ impl RevisionGaps {
     /// in a history that has since been lost.
     #[must_use]
     pub fn contains(&self, revision: Revision) -> bool {
+        self.floor_after(revision).is_some()
+    }
+
+    /// If the cluster skipped `revision`, returns the revision that it skipped to.
+    #[must_use]
+    pub fn floor_after(&self, revision: Revision) -> Option<Revision> {
         let revision = revision.get();
-        let is_inside = |(last, floor): &(i64, i64)| *last < revision && revision < *floor;
-        self.0.iter().any(is_inside)
+        let is_inside = |(last, floor): &&(i64, i64)| *last < revision && revision < *floor;
+        let (_, floor) = self.0.iter().find(is_inside)?;
+        Some(Revision::new(*floor))
     }
 
     /// Returns the revision that's `count` changes before `current`, without counting the skipped

@@ -4,7 +4,7 @@ use model::{LeaseId, LogId, Revision};
 
 use crate::snapshot::chunk::Decoder;
 use crate::snapshot::resident::{Resident, ResidentLoader};
-use crate::{Auth, Fault};
+use crate::{Auth, Fault, RevisionGaps};
 
 /// Validates a snapshot, keeping only the leases and one record at a time in memory.
 #[derive(Debug, Default)]
@@ -22,6 +22,8 @@ pub struct SnapshotSummary {
     pub revision: Revision,
     /// The oldest readable revision, or zero if the store was never compacted.
     pub compact_revision: Revision,
+    /// The revisions that the cluster skipped.
+    pub gaps: RevisionGaps,
     /// The number of live keys at `revision`.
     pub keys: u64,
     /// The ID of each lease and its TTL in seconds.
@@ -70,6 +72,7 @@ impl SnapshotSummary {
             applied: head.applied,
             revision: head.revision,
             compact_revision: head.compact_revision.max(cleaned),
+            gaps: RevisionGaps::read(&resident.metadata),
             keys,
             leases: leases.map(|(id, ttl, _remaining)| (id, ttl)).collect(),
             auth: Auth::load(&resident.metadata)?,

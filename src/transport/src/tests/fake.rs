@@ -90,6 +90,7 @@ pub(super) fn header() -> Header {
         from: 1,
         to: 2,
         version: 1,
+        process: 0,
     }
 }
 

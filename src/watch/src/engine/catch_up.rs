@@ -66,6 +66,12 @@ impl Engine {
         let Some(watcher) = self.watchers.get(key) else {
             return Some(0);
         };
+        if next == watcher.start
+            && let Some(floor) = self.floor_after_lost_start(next)
+        {
+            self.lose(key, floor);
+            return Some(0);
+        }
         // There are two cases where we need a scan even if the changes are still in memory. If the
         // start revision has been compacted, the watcher must get the compacted error. And if the
         // watcher starts at exactly the compact revision, it must not get previous versions for the
@@ -103,6 +109,13 @@ impl Engine {
             self.set_position(key, reached);
         }
         Some(checks)
+    }
+
+    /// If only a client that saw a lost history could ask to start at `start`, returns the revision
+    /// that the store jumped to. Other clients start just after a revision that exists, or at one.
+    fn floor_after_lost_start(&self, start: Revision) -> Option<Revision> {
+        let floor = self.history.floor_after(start.previous())?;
+        (start < floor).then_some(floor)
     }
 
     /// Sends a watcher all the events it missed through `revision`. Returns `false` if there's no
@@ -313,9 +326,17 @@ impl Engine {
 
     /// Advances to revision `next`. All earlier changes must already have been delivered.
     fn pass_over(&mut self, next: Revision) {
-        if next > self.recent.next() {
-            self.recent.skip_to(next);
+        let due = self.recent.next();
+        if next <= due {
+            return;
         }
+        self.recent.skip_to(next);
+        // A watcher that was waiting for one of these revisions may have come from a lost history.
+        let passed = self.watchers.iter().filter(|(_, watcher)| {
+            watcher.position == Position::Live && due < watcher.start && watcher.start < next
+        });
+        let passed = passed.map(|(key, watcher)| (key, watcher.start)).collect();
+        self.fall_behind(passed);
     }
 
     /// Returns the first missed revision that the hub has to read for the live watchers.
@@ -344,7 +365,11 @@ impl Engine {
             .filter(|(_, next)| *next < left)
             .collect();
         self.recent.skip_to(left);
-        for (key, next) in cut_off {
+        self.fall_behind(cut_off);
+    }
+
+    fn fall_behind(&mut self, watchers: Vec<(WatcherKey, Revision)>) {
+        for (key, next) in watchers {
             self.put(key, Position::Behind, next);
             if let Some(watcher) = self.watchers.get(key) {
                 self.start_serving(watcher.stream);

@@ -149,6 +149,43 @@ fn watchers_handle_revision_jump_without_events() {
 }
 
 #[test]
+fn only_watchers_from_a_lost_history_are_canceled_by_a_jump() {
+    // The hub reads a short gap itself, and leaves a long one to each watcher.
+    for floor in [1_000, 10 * MISSED_MAX] {
+        for (start, is_lost) in [
+            (0, false),
+            (7, false),
+            (8, true),
+            (floor - 1, true),
+            (floor, false),
+            (floor + 1, false),
+        ] {
+            let mut harness = harness();
+            let (before, _) = harness.watch(all().starting_at(revision(start)));
+            harness.store.jump(revision(floor));
+            harness.handle.reset();
+            let (after, mut messages) = harness.watch(all().starting_at(revision(start)));
+            harness.write(&[("c", Some("1"))]);
+            messages.extend(harness.received(&after));
+            assert_eq!(messages.remove(0), created(0, floor));
+
+            for messages in [harness.received(&before), messages] {
+                if is_lost {
+                    let compacted = WatchMessage::Compacted {
+                        id: 0,
+                        compact_revision: revision(floor),
+                    };
+                    assert_eq!(messages, [compacted], "start {start}");
+                } else {
+                    let expected = pairs(&[(floor + 1, "c")]);
+                    assert_eq!(events(&messages), expected, "start {start}");
+                }
+            }
+        }
+    }
+}
+
+#[test]
 fn long_gap_in_events_is_left_for_each_watcher_to_read_from_history() {
     let mut harness = harness();
     let (stream, _) = harness.watch(all());

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::Cluster;
+use crate::network::NodeIndex;
 use crate::sdk::{Client, Request, number, text};
 use crate::tenants::Service;
 use crate::trace::violation;
@@ -106,10 +107,24 @@ impl Claimants {
 
     /// Acquires a free lock and checks that its fencing token is the highest so far.
     pub(super) async fn take_new_token(&mut self) {
+        let token = self.acquire(&self.client).await;
+        self.check_new_token(token);
+    }
+
+    /// Works like [`Self::take_new_token`], but sends the claim to `node`.
+    pub(super) async fn take_new_token_through(&mut self, node: NodeIndex) {
+        let token = self.acquire(&self.client.through(node)).await;
+        self.check_new_token(token);
+    }
+
+    async fn acquire(&self, client: &Client) -> i64 {
         let path = format!("/locks/{}/claims", self.client.unique());
         let request = Request::post(&path).json(&json!({"ttl": "3s"}));
         let request = request.idempotency_key(self.client.unique());
-        let token = number(&self.client.send(&request, &[200, 201]).await.body["token"]);
+        number(&client.send(&request, &[200, 201]).await.body["token"])
+    }
+
+    fn check_new_token(&mut self, token: i64) {
         if token <= self.highest {
             let (trace, highest) = (&self.cluster.trace, self.highest);
             violation!(
