@@ -358,9 +358,10 @@ impl Events {
     }
 
     /// Withdraws the claims that are still waiting, now that the client has disconnected. Does
-    /// nothing if it was this member that ended the stream.
+    /// nothing if it was this member that ended the stream, or if it has just stalled, since proxies
+    /// close the connections to a member that fails its health checks.
     pub fn withdraw_queued(&mut self) {
-        if !self.is_over {
+        if !self.is_over && !self.coordinator.handle.has_just_stalled() {
             std::mem::take(&mut self.queued).withdraw(&self.coordinator, &self.caller);
         }
     }

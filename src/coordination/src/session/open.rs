@@ -168,6 +168,7 @@ pub async fn find_own(
     record: &[u8],
 ) -> Result<Option<LeaseInfo>, Error> {
     let found = find_to_close(coordinator, identity, lease, record).await?;
+    let found = found.filter(|_| !coordinator.reader().is_superseded(lease));
     if found.is_some() {
         coordinator
             .handle
@@ -211,8 +212,7 @@ pub async fn find_to_close(
         };
         leases.with_lease(lease, check).transpose()
     };
-    let found = auth.with_catch_up(identity, find).await?;
-    Ok(found.filter(|_| !coordinator.reader().is_superseded(lease)))
+    Ok(auth.with_catch_up(identity, find).await?)
 }
 
 /// Reads a session's record. The key is ignored if it's attached to a different lease.

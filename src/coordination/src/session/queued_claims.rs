@@ -5,7 +5,7 @@
 //! The log has the last word, since a claim may be granted before its withdrawal commits. The log
 //! can only judge by a semaphore's current limit, though, and a client that edits the limit's key
 //! can make a holder look like a waiter. We therefore also skip any claim that we've seen held, or
-//! whose limit has changed since the claim was made.
+//! that was held under an earlier limit.
 
 use std::collections::BTreeMap;
 
@@ -16,6 +16,7 @@ use node::Error;
 use recipes::lock::{ClaimTarget, Withdraw, WithdrawExtent};
 
 use crate::coordinator::Coordinator;
+use crate::lock::count;
 use crate::lock::outcome::Claim;
 use crate::session::claims::ClaimState;
 
@@ -61,11 +62,8 @@ async fn withdraw_if_waiting(
     token: Revision,
     target: ClaimTarget,
 ) -> Result<(), Error> {
-    if let ClaimTarget::Permits { limit, .. } = &target {
-        let limit = job.latest(&Identity::cluster()).key(limit.clone()).await?;
-        if limit.is_none_or(|limit| limit.mod_revision > token) {
-            return Ok(());
-        }
+    if may_have_held_under_earlier_limit(&job, &target, token).await? {
+        return Ok(());
     }
     let extent = WithdrawExtent::IfWaiting(target);
     #[cfg(feature = "seeded-bugs")]
@@ -80,4 +78,28 @@ async fn withdraw_if_waiting(
         extent,
     };
     job.handle.run(caller.clone(), withdraw).await.map(drop)
+}
+
+/// Checks the claim's state just before each change to its semaphore's limit.
+async fn may_have_held_under_earlier_limit(
+    job: &Coordinator,
+    target: &ClaimTarget,
+    token: Revision,
+) -> Result<bool, Error> {
+    let ClaimTarget::Permits { limit, .. } = target else {
+        return Ok(false);
+    };
+    let cluster = Identity::cluster();
+    let mut at = job.latest(&cluster);
+    // If the key is missing, we can't tell when it was deleted.
+    while let Some(limit) = at.key(limit.clone()).await? {
+        if limit.mod_revision <= token {
+            return Ok(false);
+        }
+        at.revision = limit.mod_revision.previous();
+        if count(job, &cluster, target, at.revision).await?.last_holder >= token {
+            break;
+        }
+    }
+    Ok(true)
 }

@@ -450,6 +450,10 @@ pub(crate) struct CloseParams {
     /// session's owner or root can use this option.
     #[param(value_type = Option<String>)]
     after: Option<ApiDuration>,
+    /// Set to `true` to close a session that was restored from a backup. Such a session blocks its
+    /// locks for one TTL because their real holders may still be working, so stop those first. Only
+    /// root can use this option.
+    force: Option<bool>,
 }
 
 /// Close a session. Atomically releases all of the session's claims and deletes its keys.
@@ -472,7 +476,7 @@ pub(crate) struct CloseParams {
         (
             status = 404,
             description = "`session-not-found`: the ID belongs to a lease that isn't \
-             a session in this namespace"
+             a session in this namespace, or to a restored session"
         ),
     )
 )]
@@ -495,6 +499,12 @@ pub(crate) async fn close(
             "specify either `lost` or `after`, not both",
         ));
     }
+    let is_forced = params.force == Some(true);
+    if is_forced && after.is_some() {
+        return Err(Problem::invalid(
+            "specify either `force` or `after`, not both",
+        ));
+    }
     let found = session::find_to_close(
         &rest.coordinator,
         &caller,
@@ -514,6 +524,16 @@ pub(crate) async fn close(
         };
     };
     let leases = rest.handle().leases();
+    if is_forced && !rest.handle().is_root(&caller) {
+        return Err(Problem::denied_because("only root can use `force`"));
+    }
+    if !is_forced && leases.is_superseded(id.lease()) {
+        let detail = format!(
+            "session {id} ended when the cluster was restored, and only blocks its locks until it \
+             expires; to end that early, root can add ?force=true, or --force in the CLI"
+        );
+        return Err(Problem::new(Kind::SessionNotFound, detail));
+    }
     let ended = match after {
         Some(ttl) => leases.change_ttl(caller.identity(), id.lease(), ttl).await,
         None if is_lost => leases

@@ -119,6 +119,36 @@ async fn closing_the_stream_keeps_every_kind_of_held_claim() {
 }
 
 #[tokio::test]
+async fn closing_the_stream_withdraws_waiter_after_semaphore_is_resized() {
+    let member = RestMember::start().await;
+    let client = member.client;
+    let (holder, waiter) = (client.session().await, client.session().await);
+    let mut events = subscribe(client, &waiter, WITHDRAW).await;
+    for (name, limits) in [
+        ("raised", &[3][..]),
+        ("lowered", &[1]),
+        ("both", &[3, 0, 2]),
+    ] {
+        let (path, claims) = (
+            format!("/v1/semaphores/{name}"),
+            format!("semaphores/{name}/claims"),
+        );
+        client.put(&path, r#"{"limit":2}"#).await.expect(201);
+        claim(client, &claims, &holder, TWO_PERMITS, 201).await;
+        claim(client, &claims, &waiter, TWO_PERMITS, 202).await;
+        events.expect("queued").await;
+        for limit in limits {
+            let body = format!(r#"{{"limit":{limit}}}"#);
+            client.put(&path, &body).await.expect(200);
+        }
+    }
+    drop(events);
+    until_claims_at_most(client, &waiter, 0).await;
+    assert_eq!(claims_of(client, &holder).await.len(), 3);
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn closing_a_stream_without_the_header_changes_nothing() {
     let member = RestMember::start().await;
     let client = member.client;

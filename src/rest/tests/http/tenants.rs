@@ -101,6 +101,11 @@ async fn admin_can_renew_foreign_session_but_not_change_ttl() {
     let shorten = path.replace("/keepalive", "?after=2s");
     let refused = admin.call(Method::DELETE, &shorten, "").await;
     refused.problem(403, "permission-denied");
+    let force = path.replace("/keepalive", "?force=true");
+    for caller in [&admin, &svc] {
+        let refused = caller.call(Method::DELETE, &force, "").await;
+        refused.problem(403, "permission-denied");
+    }
     let refused = admin
         .call(Method::POST, &path, r#"{"ttl":"1h"}"#)
         .await
