@@ -13,14 +13,15 @@
 //!
 //! A schedule has at most one outstanding message. While that message is in flight or waiting for
 //! its first attempt, later due times are skipped and counted. A message that has failed isn't
-//! retried once the next one is due, so it can't block the schedule.
+//! retried once the next one is due, so it can't block the schedule. From cluster version 3, pausing
+//! the schedule also ends the retries.
 //!
 //! Setting a schedule requires permission to send to its queue. Other clients can overwrite the
 //! schedule but not its timer, so we stop a schedule if it names a different queue than its timer
 //! does.
 
 use bytes::Bytes;
-use model::{KeyRange, KeyValue, LeaseId, wire};
+use model::{ClusterVersion, KeyRange, KeyValue, LeaseId, wire};
 use serde::{Deserialize, Serialize};
 
 use crate::config::timer_key;
@@ -199,6 +200,10 @@ impl LastRun {
             .is_some_and(|message| times_taken(message) > undecided)
     }
 
+    fn awaits_retry(&self) -> bool {
+        self.has_failed() && !self.is_in_flight()
+    }
+
     /// Prevents any further attempts to deliver the message. A worker that already has the message
     /// can still settle it.
     fn withdraw<L: Ledger>(&self, ledger: &mut L) -> Result<(), L::Fault> {
@@ -324,7 +329,7 @@ impl SetSchedule {
             .and_then(|kv| schedule_of(kv, running.as_ref()));
         let Some(spec) = self.spec.clone() else {
             if let Some(schedule) = &known {
-                self.withdraw_message(ledger, schedule)?;
+                self.withdraw_message(ledger, schedule, |_| true)?;
             }
             if before.is_some() {
                 ledger.delete(&self.key)?;
@@ -344,10 +349,16 @@ impl SetSchedule {
         if let Some(messages) = messages(&self.key, &queue) {
             ledger.permit_participation(&below(&messages, &[b'0'; ID_BYTES]))?;
         }
-        let was = known.clone().unwrap_or_default();
+        let mut was = known.clone().unwrap_or_default();
         let is_on_time = was.cron == cron && was.time_zone == time_zone;
         if keeps_definition && !(is_on_time && was.queue == queue) {
             return Ok(ScheduleOutcome::default());
+        }
+        if paused == Some(true)
+            && ledger.cluster_version() >= ClusterVersion::V3
+            && self.withdraw_message(ledger, &was, LastRun::awaits_retry)?
+        {
+            was.skipped = was.skipped.saturating_add(1);
         }
         let next_at_ms = was.next_at_ms.filter(|_| is_on_time).unwrap_or(next_at_ms);
         let since_ms = running
@@ -379,21 +390,28 @@ impl SetSchedule {
         })
     }
 
-    /// Withdraws the schedule's outstanding message. A client without permission on the queue can
-    /// still delete the schedule, but can't delete the message.
+    /// Withdraws the schedule's outstanding message if it's `unwanted`, and returns whether it did.
+    /// A client without permission on the queue can still delete the schedule, but can't delete the
+    /// message.
     fn withdraw_message<L: Ledger>(
         &self,
         ledger: &mut L,
         schedule: &Schedule,
-    ) -> Result<(), L::Fault> {
+        unwanted: fn(&LastRun) -> bool,
+    ) -> Result<bool, L::Fault> {
         let message = messages(&self.key, &schedule.queue)
             .zip(schedule.message.as_ref())
             .map(|(messages, id)| below(&messages, id.as_bytes()));
-        if message.is_some_and(|key| ledger.permit_participation(&key).is_ok()) {
-            ledger
-                .as_member(|ledger| LastRun::read(ledger, &self.key, schedule)?.withdraw(ledger))?;
+        if message.is_none_or(|key| ledger.permit_participation(&key).is_err()) {
+            return Ok(false);
         }
-        Ok(())
+        ledger.as_member(|ledger| {
+            let last = LastRun::read(ledger, &self.key, schedule)?;
+            if !unwanted(&last) {
+                return Ok(false);
+            }
+            last.withdraw(ledger).map(|()| true)
+        })
     }
 }
 

@@ -136,6 +136,38 @@ fn unconsumed_message_survives_later_ticks_and_cron_change() {
 }
 
 #[test]
+fn pausing_drops_only_a_tick_that_awaits_a_retry() {
+    use model::ClusterVersion as Version;
+    // Each row has the cluster version, the number of deliveries so far, and the hold's value.
+    for (version, deliveries, hold, is_dropped) in [
+        (Version::V3, 0, None, false),
+        (Version::V3, 1, Some("1f"), false),
+        (Version::V3, 2, Some("1f"), false),
+        (Version::V3, 1, Some("-"), true),
+        (Version::V3, 1, None, true),
+        (Version::V2, 1, Some("-"), false),
+    ] {
+        let mut ledger = MemoryLedger::default();
+        ledger.cluster_version = version;
+        set(&mut ledger, "* * * * *", None, 100);
+        let id = tick(&mut ledger, 100, 200).unwrap().message.unwrap();
+        let mut put = |key: String, value: &'static str| {
+            ledger.put_all([(key.into(), value.into(), LeaseId::NONE)]);
+        };
+        for _ in 0..deliveries {
+            put(format!("{MESSAGES}{id}"), "100");
+        }
+        if let Some(value) = hold {
+            put(format!("/ns/_meta/queues/jobs/holds/{id}"), value);
+        }
+        let (paused, _) = set(&mut ledger, "* * * * *", Some(true), 200);
+        let row = format!("{version} {deliveries} {hold:?}");
+        assert_eq!(names(&ledger, MESSAGES).is_empty(), is_dropped, "{row}");
+        assert_eq!(paused.skipped, u64::from(is_dropped), "{row}");
+    }
+}
+
+#[test]
 fn setting_schedule_again_preserves_its_next_tick_and_paused_state() {
     let mut ledger = MemoryLedger::default();
     set(&mut ledger, "* * * * *", None, 100);

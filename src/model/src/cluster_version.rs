@@ -9,6 +9,7 @@
 //! |---|---|
 //! | 1 | 0.1 |
 //! | 2 | 0.2 |
+//! | 3 | 0.3 |
 //!
 //! A new cluster is at version 0 until all of its members have started, and behaves like version 1.
 
@@ -23,9 +24,12 @@ impl ClusterVersion {
     /// The version that Quorate 0.2 introduces.
     pub const V2: Self = Self::new(2);
 
+    /// The version that Quorate 0.3 introduces.
+    pub const V3: Self = Self::new(3);
+
     /// The newest cluster version that this build supports. Once it has been released, the next
     /// format change needs a new one.
-    pub const NEWEST: Self = Self::V2;
+    pub const NEWEST: Self = Self::V3;
 
     /// Returns the cluster version after this one.
     #[must_use]
