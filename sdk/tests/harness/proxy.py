@@ -69,6 +69,7 @@ class Fault:
     retryable: bool = False
     outcome: str | None = None
     stream: str | None = None  # If set, the response is an event stream with this body.
+    page: tuple | None = None  # The media type and body of the proxy's own response.
     hits: list = field(default_factory=list)
 
     def await_hit(self):
@@ -99,8 +100,12 @@ class Fault:
         return True
 
     def response(self):
-        media_type = "text/html"
-        body = "<h1>Error of the proxy</h1>"
+        media_type, body = self.page or ("text/html", "<h1>Error of the proxy</h1>")
+        extra = "revision: 1\r\n" if self.code or self.stream else ""
+        if self.status == 302:
+            extra += "location: /maintenance\r\n"
+        elif self.status == 204:
+            body = ""
         if self.code:
             media_type = "application/problem+json"
             problem = dict.fromkeys(["code", "title", "detail"], self.code)
@@ -112,7 +117,7 @@ class Fault:
             media_type, body = "application/x-ndjson", self.stream
         return (
             f"HTTP/1.1 {self.status} Error\r\ncontent-type: {media_type}\r\n"
-            f"content-length: {len(body)}\r\n\r\n{body}"
+            f"{extra}content-length: {len(body)}\r\n\r\n{body}"
         ).encode()
 
 

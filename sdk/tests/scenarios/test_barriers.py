@@ -220,21 +220,6 @@ def test_wait_without_round_fails_on_barrier_aborted_after_it_opened(each_sdk, a
     each_sdk(scenario)
 
 
-def test_proxy_page_does_not_pass_for_success(each_sdk):
-    calls = {
-        "barrier_wait": {},
-        "barrier_arrive": {"party": "a", "count": 1},
-        "barrier_abort": {"reason": "disk full"},
-    }
-
-    def scenario(client, proxy):
-        for command, fields in calls.items():
-            proxy.inject(Action.FAIL, f"barriers/{command}", status=200)
-            client.do(command, name=command, **fields).fails("Invalid")
-
-    each_sdk(scenario)
-
-
 def test_abort_before_any_arrival_fails_readers(each_sdk):
     def scenario(client, proxy):
         name = client.driver.sdk

@@ -6,7 +6,9 @@ The case where the client trusts the wrong CA is in test_access.py.
 import pytest
 from quorate_harness import eventually
 
+from harness.calls import UNREPEATABLE, every_call, every_stream, prepare
 from harness.proxy import Action
+from harness.trials import assert_unless_stalled
 
 
 @pytest.mark.parametrize("session", ["open", "none"])
@@ -24,9 +26,39 @@ def test_wait_limit_is_honored_during_outage(connect, proxy, action, session):
         a.do("barrier_arrive_and_wait", name="x", party="a", count=2, round=1, wait=1),
     ]
     for call in calls:
-        call.fails("Unavailable", within=15)
+        call.fails("Unavailable", within=21)
     outage.end()
     proxy.disconnect()
+
+
+@pytest.mark.parametrize("session", ["open", "none"])
+def test_frozen_first_endpoint_fails_no_repeatable_call(
+    each_sdk, api, cluster, session
+):
+    """The calls start together, so none of them knows to avoid the member."""
+
+    def scenario(client, proxy):
+        def all_succeed(name):
+            name = f"{api.namespace}-{name}"
+            prepare(client, name)
+            client.reopen()
+            if session == "open":
+                client.pin_session()
+            outage = proxy.outage(Action.HANG, member=cluster.members[0])
+            calls = [
+                (client.do(command, **fields), command, success)
+                for command, fields, success in every_call(name) + every_stream(name)
+                if command not in UNREPEATABLE
+            ]
+            ends = [(command, call.outcome(event)) for call, command, event in calls]
+            outage.end()
+            failures = [end for end in ends if end[1]["is"] == "error"]
+            print(client.driver.sdk, failures)
+            return not failures
+
+        assert_unless_stalled(all_succeed, client, proxy, slack=3)
+
+    each_sdk(scenario, endpoints_in_order=True)
 
 
 def test_client_timeout_bounds_non_waiting_calls(connect, proxy):

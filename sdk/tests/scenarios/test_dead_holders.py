@@ -109,6 +109,44 @@ def test_standby_in_another_language_replaces_killed_holder(
     each_service(scenario)
 
 
+def test_idle_process_frees_a_dead_holders_lock(each_service, api):
+    def scenario(service):
+        name = service.name
+        old, _ = service.start(fresh=True)
+        old.hold(name)
+        old.kill()
+        replacement, _ = service.start()
+        api.expect(f"locks/{name}", {"holder": None})
+        replacement.close()
+
+        # A sibling that was already running notices too.
+        _, proxy = service.start()
+        old, _ = service.start(fresh=True)
+        old.hold(name)
+        time.sleep(2)
+        assert not proxy.requests
+        old.kill()
+        api.expect(f"locks/{name}", {"holder": None})
+
+    each_service(scenario)
+
+
+def test_idle_process_opens_one_session_for_a_foreign_socket(each_service, api):
+    def scenario(service):
+        session = Session(api)
+        socket = session.die(service.directory, scope="another cluster")
+        _, proxy = service.start()
+        eventually(lambda: proxy.matching("PUT .*/sessions/"), "a session")
+        opened = proxy.matching("PUT .*/sessions/")[0].line.rsplit("/", 1)[1]
+        eventually(lambda: api.attempt("GET", f"sessions/{opened}")[0] == 200, "it")
+        api.request("DELETE", f"sessions/{opened}")
+        time.sleep(3)  # The client looks every second.
+        assert len({each.line for each in proxy.matching("PUT .*/sessions/")}) == 1
+        assert socket.exists() and session.exists()
+
+    each_service(scenario)
+
+
 def test_caller_that_never_waits_notices_dead_holder(each_service, api):
     def scenario(service):
         client, _ = service.start()

@@ -260,22 +260,18 @@ def test_proxy_reset_costs_only_the_place_in_the_queue(each_sdk, connect, api):
     each_sdk(scenario)
 
 
-def test_proxy_that_keeps_cutting_streams_cannot_starve_a_waiter(each_sdk, api):
+def test_proxy_that_keeps_cutting_streams_costs_a_client_one_place(each_sdk, api):
     def scenario(client, proxy):
         waiter = Waiter(client, proxy, api)
-        # The client may reconnect with the header before it hears of the first loss.
+        proxy.disconnect()
+        waiter.await_rejoin()
+        eventually(lambda: not has_header(waiter.stream()), "a stream without the header")
         for _ in range(2):
-            if has_header(waiter.stream()):
+            for _ in range(2):
+                assert not has_header(waiter.stream())
                 waiter.await_new_stream(proxy.disconnect)
-                waiter.await_rejoin()
-        for _ in range(2):
-            assert not has_header(waiter.stream())
-            waiter.await_new_stream(proxy.disconnect)
-        stream = waiter.stream()
-        held = waiter.acquire()
-        eventually(lambda: not stream.is_open, "the stream without the header to close")
-        assert has_header(Waiter(client, proxy, api).stream())
-        held.release()
+            waiter.acquire().release()
+            waiter = Waiter(client, proxy, api)
 
     each_sdk(scenario)
 
