@@ -37,12 +37,6 @@ func BarrierTTL(ttl time.Duration) BarrierOption {
 // BarrierWaitOption is either a [Wait] or a [Round].
 type BarrierWaitOption interface{ applyToBarrierWait(*barrierWait) }
 
-// barrierState is always decoded, so that a proxy's sign-in page can't pass for success.
-type barrierState struct {
-	Open           bool
-	CreateRevision int64 `json:"create_revision"`
-}
-
 type barrierWait struct {
 	round          *int // nil if the caller didn't name one
 	limit          waitLimit
@@ -68,7 +62,7 @@ func (c *Client) Barrier(name string, options ...BarrierOption) *Barrier {
 // must pass the same count, which can be at most 4,000. Each party is only counted once, so give it
 // a unique name that stays the same across restarts.
 func (b *Barrier) Arrive(ctx context.Context, party string, count int) error {
-	return b.client.call(ctx, b.arrival(party, count, 1), new(barrierState))
+	return b.client.call(ctx, b.arrival(party, count, 1), nil)
 }
 
 // Wait blocks until round 1, or the given [Round], is open. Without a [Round], it fails if the
@@ -96,7 +90,10 @@ func (b *Barrier) ArriveAndWait(ctx context.Context, party string, count, round 
 	limit := limitOf(Wait(wait))
 	ctx, cancel := b.client.waitContext(ctx, limit)
 	defer cancel()
-	var state barrierState
+	var state struct {
+		Open           bool
+		CreateRevision int64 `json:"create_revision"`
+	}
 	err := b.client.transport.fetch(ctx, b.arrival(party, count, round), &state)
 	if err != nil || state.Open {
 		return err
@@ -111,7 +108,7 @@ func (b *Barrier) ArriveAndWait(ctx context.Context, party string, count, round 
 // Abort permanently breaks every round that hasn't opened yet. Anyone waiting for those rounds
 // fails immediately.
 func (b *Barrier) Abort(ctx context.Context, reason string) error {
-	return b.client.call(ctx, b.resource.request("POST", "/abort", b.withTTL(object{"reason": reason})), new(barrierState))
+	return b.client.call(ctx, b.resource.request("POST", "/abort", b.withTTL(object{"reason": reason})), nil)
 }
 
 // poll waits for a round to open. Each request carries the first create revision we saw, so that
@@ -132,7 +129,7 @@ func (b *Barrier) poll(ctx context.Context, w barrierWait) error {
 		}
 		r := b.resource.request("GET", query, nil)
 		r.poll = wait
-		err := b.client.transport.fetch(ctx, r, new(barrierState))
+		err := b.client.transport.fetch(ctx, r, nil)
 		problem := problemIn(err)
 		if problem.Code != "wait-timeout" {
 			return err

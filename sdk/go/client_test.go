@@ -56,15 +56,15 @@ func TestNewRejectsInvalidOptions(t *testing.T) {
 	}
 }
 
-func TestLockRejectsResponseFromNonQuorateServer(t *testing.T) {
+func TestLockIgnoresResponseFromNonQuorateServer(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w, `{"token": 1}`)
 	}))
 	defer server.Close()
 	q := must(quorate.New(quorate.WithEndpoints(server.URL)))
 	defer q.Close()
-	_, err := q.Lock(t.Context(), "x")
-	wantError(t, err, quorate.ErrInvalid)
+	_, _, err := q.TryLock(t.Context(), "x")
+	wantError(t, err, quorate.ErrUnavailable)
 }
 
 func TestClientAbandonsUnresponsiveEndpointEvenIfDeadlineIsShort(t *testing.T) {

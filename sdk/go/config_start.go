@@ -111,9 +111,6 @@ func readNext(ctx context.Context, read *hedgedRead) (*servedRelease, error) {
 	if err := decodeJSON(response.Body, &next); err != nil {
 		return nil, err
 	}
-	if next.isAbsent() {
-		return nil, invalid("the endpoint doesn't appear to be a Quorate member: the response contains no release")
-	}
 	return &servedRelease{next, endpoint}, nil
 }
 

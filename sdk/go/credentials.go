@@ -15,6 +15,8 @@ const loginPath = "/v3/auth/authenticate"
 // with a 401, which makes the client log in.
 const placeholderToken = "anonymous"
 
+type loginResponse struct{ Token string }
+
 // credentials caches an access token until a member rejects it.
 type credentials struct {
 	source   func(context.Context) (string, error) // nil if there are no credentials
@@ -63,7 +65,7 @@ func (c *credentials) forget(refused *string) {
 }
 
 func (t *transport) logIn(ctx context.Context) (string, error) {
-	var login struct{ Token string }
+	var login loginResponse
 	// The login is urgent and unpaced because a keepalive may be waiting for it.
 	r := request{method: "POST", path: loginPath, body: t.credentials.login(), isUrgent: true}.unpaced()
 	err := t.fetch(ctx, r, &login)
@@ -96,6 +98,6 @@ func (t *transport) tokenFor(ctx context.Context, route route, r *request) (*str
 	if err != nil {
 		return nil, err
 	}
-	var login struct{ Token string }
+	var login loginResponse
 	return &login.Token, decodeJSON(response.Body, &login)
 }

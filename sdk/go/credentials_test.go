@@ -10,13 +10,16 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	quorate "quorate/sdk/go"
 )
 
 func startTLSServer(t *testing.T) (server *httptest.Server, caFile string) {
-	server = httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	server = httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Revision", "1")
+	}))
 	t.Cleanup(server.Close)
 	caFile = filepath.Join(t.TempDir(), "ca.pem")
 	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
@@ -97,6 +100,7 @@ func wantNoCredential(t *testing.T, value any) {
 func TestCredentialsAreTrimmedAndNeverPrinted(t *testing.T) {
 	const token, password = " \t" + credential + " \r\n", "\n " + credential + "é\t "
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Revision", "1")
 		if r.Method == "POST" {
 			var login struct{ Password string }
 			if err := json.NewDecoder(r.Body).Decode(&login); err != nil || login.Password != password {
@@ -120,6 +124,23 @@ func TestCredentialsAreTrimmedAndNeverPrinted(t *testing.T) {
 		q.Close()
 		wantNoCredential(t, q)
 	}
+}
+
+func TestLoginWithoutTokenIsRetried(t *testing.T) {
+	responses := []string{"<h1>Back soon</h1>", `{"status": "maintenance"}`, `{"token": "a"}`}
+	var logins atomic.Int64
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == "POST" {
+			fmt.Fprint(w, responses[min(int(logins.Add(1)), len(responses))-1])
+			return
+		}
+		w.Header().Set("Revision", "1")
+		if header := r.Header.Get("Authorization"); header != "Bearer a" {
+			t.Errorf("got Authorization header %q", header)
+		}
+	}))
+	defer server.Close()
+	wantError(t, requestWith(t, quorate.WithEndpoints(server.URL), quorate.WithPassword("ann", credential)), nil)
 }
 
 func TestMalformedTokenIsRejectedWithoutAppearingInError(t *testing.T) {

@@ -2,15 +2,12 @@ package quorate
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"io"
 	"iter"
 	"maps"
 	"net/http"
-	"strings"
 	"time"
 )
 
@@ -22,12 +19,7 @@ const (
 	streamSilence = 15 * time.Second
 )
 
-const streamType = "application/x-ndjson"
-
-var (
-	errStreamEnded = failure{error: io.EOF, result: closed}
-	errGoaway      = failure{error: errors.New("the member asked the client to reconnect (goaway)"), result: unavailable}
-)
+var errStreamEnded = failure{error: io.EOF, result: closed}
 
 // Event is a single item from a REST API stream.
 type Event struct {
@@ -114,7 +106,7 @@ type stream struct {
 // phase should be [resuming].
 func (t *transport) newStream(path string, phase phase, report func(error)) *stream {
 	header := http.Header{"Accept": {streamType}, "Quorate-Heartbeat": {heartbeatInterval}}
-	r := request{method: "GET", path: path, header: header, phase: phase}
+	r := request{method: "GET", path: path, header: header, isStream: true, phase: phase}
 	return &stream{transport: t, request: r, silence: streamSilence, report: report, open: t.open}
 }
 
@@ -152,9 +144,6 @@ func (s *stream) readAt(ctx context.Context, route route, handle func(Event) err
 		return err
 	}
 	defer response.Body.Close()
-	if !strings.HasPrefix(response.Header.Get("Content-Type"), streamType) {
-		return invalid("%s is not an event stream", s.request.path)
-	}
 	s.request.phase = streaming
 	lines := bufio.NewReader(response.Body)
 	for {
@@ -162,15 +151,12 @@ func (s *stream) readAt(ctx context.Context, route route, handle func(Event) err
 		if err == io.EOF {
 			return errStreamEnded
 		}
-		var event Event
-		if err == nil && len(bytes.TrimSpace(line)) > 0 {
-			err = decodeJSON(line, &event)
-		}
 		if err != nil {
 			return connectionFailure(ctx, err)
 		}
-		if event.Name == "goaway" {
-			return errGoaway
+		event, err := classifyLine(line)
+		if err != nil {
+			return err
 		}
 		watchdog.Stop() // a slow consumer isn't the member's fault
 		if err := handle(event); err != nil {

@@ -4,16 +4,11 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
-	"strings"
 	"time"
 )
-
-const maxProblemBytes = 1 << 20
 
 var errNoResponse = errors.New("timed out waiting for a response")
 
@@ -42,42 +37,6 @@ func connectionFailure(ctx context.Context, err error) failure {
 		f.result = shed
 	case isTimeout(f.error):
 		f.result = timedOut
-	}
-	return f
-}
-
-// responseFailure classifies an error response from a member or a proxy.
-func responseFailure(ctx context.Context, response *http.Response) failure {
-	content, err := io.ReadAll(io.LimitReader(response.Body, maxProblemBytes))
-	if err != nil {
-		return connectionFailure(ctx, err)
-	}
-	var document struct {
-		Problem
-		Retryable      bool
-		RetryAfter     string `json:"retry_after"`
-		Outcome        string
-		CreateRevision int64 `json:"create_revision"`
-	}
-	status := response.StatusCode
-	isProblem := strings.HasPrefix(response.Header.Get("Content-Type"), "application/problem+json")
-	isProblem = isProblem && json.Unmarshal(content, &document) == nil && document.Code != ""
-	document.createRevision = document.CreateRevision
-	f := failure{error: &document.Problem, result: rejected}
-	if !isProblem {
-		f.error = &Problem{Status: status, Detail: fmt.Sprintf("%.200s", content)}
-	}
-	switch {
-	case !isProblem && (status >= 500 || status == http.StatusRequestTimeout || status == http.StatusTooManyRequests):
-		f.result, f.isUnknown = broken, true
-	case isProblem && (document.Retryable || document.Outcome == "unknown"):
-		f.result, f.isUnknown = throttled, document.Outcome == "unknown"
-		if status >= 500 {
-			f.result = unavailable
-		}
-		f.retryAfter, _ = time.ParseDuration(document.RetryAfter) // the field is optional
-	case status == http.StatusUnauthorized:
-		f.result = unauthorized
 	}
 	return f
 }

@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
-	"path"
 	"runtime"
 	"slices"
 	"strings"
@@ -46,10 +45,11 @@ func (m *fakeMember) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if strings.HasSuffix(r.URL.Path, "/keepalive") {
 		m.keepalives.Add(1)
 	}
+	w.Header().Set("Revision", "1")
 	w.Header().Set("Served-By", m.Listener.Addr().String())
 	w.Header().Set("Served-As", r.Host)
 	w.Header().Set("Resumed", fmt.Sprint(r.TLS != nil && r.TLS.DidResume))
-	fmt.Fprintf(w, `{"id": %q, "keepalive_interval_ms": 100, "client_deadline_ms": 6000}`, path.Base(r.URL.Path))
+	fmt.Fprint(w, `{"keepalive_interval_ms": 100, "client_deadline_ms": 6000}`)
 }
 
 // startTwins starts two members that listen on the same port, at 127.0.0.2 and 127.0.0.3.

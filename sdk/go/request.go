@@ -64,6 +64,7 @@ type request struct {
 
 	endpoint      *endpoint       // nil lets the transport choose
 	poll          time.Duration   // how long the server may wait
+	isStream      bool            // the response must be an event stream
 	isUrgent      bool            // mustn't wait behind a burst of requests
 	logsInLocally bool            // the member checks the password without a quorum
 	isUnpaced     bool            // a lock depends on this request, so retries skip the pacer

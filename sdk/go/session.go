@@ -282,7 +282,7 @@ func (s *session) open() error {
 
 	lease := lease{sent: uptime()}
 	var opened struct {
-		ID, Scope  string
+		Scope      string
 		IntervalMS int64 `json:"keepalive_interval_ms"`
 		DeadlineMS int64 `json:"client_deadline_ms"`
 	}
@@ -291,8 +291,8 @@ func (s *session) open() error {
 	if err := s.client.transport.fetch(s.ctx, opening, &opened); err != nil {
 		return err
 	}
-	if opened.ID != s.id || opened.IntervalMS <= 0 {
-		return invalid("the endpoint is not a Quorate member, or its version is too old for this SDK")
+	if opened.IntervalMS <= 0 {
+		return invalid("the member's version is too old for this SDK")
 	}
 	lease.interval = time.Duration(opened.IntervalMS) * time.Millisecond
 	lease.span = time.Duration(opened.DeadlineMS) * time.Millisecond

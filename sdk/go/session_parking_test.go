@@ -27,7 +27,7 @@ func (m *silentMember) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	body, writer := io.Pipe()
 	context.AfterFunc(r.Context(), func() { writer.CloseWithError(r.Context().Err()) })
-	return &http.Response{StatusCode: http.StatusOK, Header: http.Header{"Content-Type": {streamType}}, Body: body}, nil
+	return &http.Response{StatusCode: http.StatusOK, Header: http.Header{"Content-Type": {streamType}, "Revision": {"1"}}, Body: body}, nil
 }
 
 // states describes each stream so far as "P" (parked), "x" (closed), or "-" (closed, and opened

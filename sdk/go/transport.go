@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptrace"
+	"strings"
 	"sync/atomic"
 	"time"
 )
@@ -18,6 +19,7 @@ const (
 	firstAttemptTimeout = 3 * time.Second // doubles after each timeout
 	maxAttemptTimeout   = time.Minute
 	maxPreallocation    = 4 << 20 // for a response body, whatever length it declares
+	maxClassifiedBytes  = 1 << 20 // for the body of an error or a login
 	slowAttempt         = 250 * time.Millisecond
 )
 
@@ -213,19 +215,37 @@ func (t *transport) open(ctx context.Context, route route, r *request, body []by
 	if err != nil {
 		return nil, connectionFailure(ctx, err)
 	}
-	if response.StatusCode < 300 || response.StatusCode == http.StatusNotModified {
+	err = t.checkResponse(ctx, r, response)
+	f, _ := err.(failure)
+	if err == nil || f.result == rejected && problemIn(err).Code != "" {
 		t.observer.setState(Connected)
+	}
+	if err == nil {
 		return response, nil
 	}
-	defer response.Body.Close()
+	response.Body.Close()
 	if response.StatusCode == http.StatusUnauthorized {
 		t.credentials.forget(token)
 	}
-	f := responseFailure(ctx, response)
-	if f.result == rejected && problemIn(f).Code != "" {
-		t.observer.setState(Connected)
+	return nil, err
+}
+
+// checkResponse classifies a response. The caller can still read the body afterward.
+func (t *transport) checkResponse(ctx context.Context, r *request, response *http.Response) (err error) {
+	expected := expectation{
+		hasRevision: strings.HasPrefix(absolutePath(t.namespace, r.path), "/v1/"),
+		isStream:    r.isStream,
+		hasToken:    r.path == loginPath,
 	}
-	return nil, f
+	var body []byte
+	if expected.needsBody(response.StatusCode) {
+		if body, err = io.ReadAll(io.LimitReader(response.Body, maxClassifiedBytes)); err != nil {
+			return connectionFailure(ctx, err)
+		}
+		response.Body.Close()
+		response.Body = io.NopCloser(bytes.NewReader(body))
+	}
+	return classifyResponse(expected, response.StatusCode, response.Header, body)
 }
 
 // newOutgoing builds one attempt's HTTP request, apart from its access token.

@@ -33,7 +33,8 @@ func TestWriteIsSentOnceThroughCustomTransport(t *testing.T) {
 
 func TestUnsupportedIdempotencyKeyDoesNotTriggerReplay(t *testing.T) {
 	var writes atomic.Int64
-	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Revision", "1")
 		if r.Method == "POST" {
 			writes.Add(1)
 			panic(http.ErrAbortHandler)
