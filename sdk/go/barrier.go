@@ -115,30 +115,38 @@ func (b *Barrier) Abort(ctx context.Context, reason string) error {
 // the server can detect a deletion between polls. If we don't know the revision yet, the first
 // request uses a zero wait to get it immediately.
 func (b *Barrier) poll(ctx context.Context, w barrierWait) error {
-	var wait time.Duration
-	if w.createRevision != 0 {
-		wait = min(w.limit.remaining(), maxPoll)
-	}
-	for {
-		query := "?wait=" + formatDuration(wait)
-		if w.round != nil {
-			query += fmt.Sprintf("&round=%d", *w.round)
+	for isFirst := true; ; isFirst = false {
+		r := b.pollRequest(w, 0)
+		if !isFirst || w.createRevision != 0 {
+			// A retry only waits for the time that's left.
+			r.update = func(r *request) {
+				next := b.pollRequest(w, min(w.limit.remaining(), maxPoll))
+				r.path, r.poll = next.path, next.poll
+			}
 		}
-		if w.createRevision != 0 {
-			query += fmt.Sprintf("&create_revision=%d", w.createRevision)
-		}
-		r := b.resource.request("GET", query, nil)
-		r.poll = wait
 		err := b.client.transport.fetch(ctx, r, nil)
 		problem := problemIn(err)
 		if problem.Code != "wait-timeout" {
 			return err
 		}
-		if wait = min(w.limit.remaining(), maxPoll); wait == 0 {
+		if w.limit.remaining() == 0 {
 			return fmt.Errorf("%w: %s", ErrTimeout, problem.Detail)
 		}
 		w.createRevision = cmp.Or(w.createRevision, problem.createRevision)
 	}
+}
+
+func (b *Barrier) pollRequest(w barrierWait, wait time.Duration) request {
+	query := "?wait=" + formatDuration(wait)
+	if w.round != nil {
+		query += fmt.Sprintf("&round=%d", *w.round)
+	}
+	if w.createRevision != 0 {
+		query += fmt.Sprintf("&create_revision=%d", w.createRevision)
+	}
+	r := b.resource.request("GET", query, nil)
+	r.poll = wait
+	return r
 }
 
 func (b *Barrier) arrival(party string, count, round int) request {

@@ -91,7 +91,7 @@ func (a *applier) ReportFailure(err error) {
 
 func (a *applier) close() {
 	a.stopIntake(ErrClosed)
-	a.underWay.waitAtMost(minCallTime)
+	a.underWay.waitAtMost(briefWait)
 	a.reporter.flush(a.watching)
 	a.stop(ErrClosed)
 	a.client.appliers.Delete(a)

@@ -51,7 +51,7 @@ func (f *subscriber) start(ctx context.Context, cached *release) error {
 
 // quorumWait returns how long startup waits for an up-to-date release before settling for an older
 // one.
-func (f *subscriber) quorumWait() time.Duration { return min(minCallTime, f.client.options.timeout/2) }
+func (f *subscriber) quorumWait() time.Duration { return min(briefWait, f.client.options.timeout/2) }
 
 // useMember applies the release that a member served. If served is nil, it first waits for any
 // response, for as long as the client's timeout still allows.

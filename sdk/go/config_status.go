@@ -103,7 +103,7 @@ func (r *statusReporter) announce(ctx context.Context, next release) {
 
 // flush waits briefly for a member to respond to the latest status.
 func (r *statusReporter) flush(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, minCallTime)
+	ctx, cancel := context.WithTimeout(ctx, briefWait)
 	defer cancel()
 	for {
 		status := r.status.Load()

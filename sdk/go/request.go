@@ -69,6 +69,7 @@ type request struct {
 	logsInLocally bool            // the member checks the password without a quorum
 	isUnpaced     bool            // a lock depends on this request, so retries skip the pacer
 	skipBackoff   <-chan struct{} // interrupts the pacer's delay
+	update        func(*request)  // if set, runs before each attempt
 	attemptScope  context.Context // if set, ends a running attempt in place of the call's context
 
 	// The transport sets the fields below.

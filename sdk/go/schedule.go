@@ -23,7 +23,7 @@ func (c *Client) Every(ctx context.Context, name, cron string, handler Handler, 
 	// Background retries reuse the idempotency key, so they can't overwrite a newer schedule.
 	r := resource{"schedules", name}.request("PUT", "", object{"cron": cron, "time_zone": o.timeZone}).withIdempotencyKey()
 	store := func(ctx context.Context) error { return c.call(ctx, r, nil) }
-	ctx, cancel := context.WithTimeoutCause(ctx, minCallTime, ErrUnavailable)
+	ctx, cancel := context.WithTimeoutCause(ctx, briefWait, ErrUnavailable)
 	defer cancel()
 	if err := store(ctx); errors.Is(err, ErrUnavailable) {
 		w.report(err)

@@ -181,7 +181,7 @@ func (s *session) release(trace context.Context, r request, isFinal func(Problem
 	defer cancel()
 	s.sendUntilConfirmed(ctx, r, isFinal)
 	if context.Cause(ctx) == ErrClosed {
-		ctx, cancel := context.WithTimeout(trace, minCallTime)
+		ctx, cancel := context.WithTimeout(trace, briefWait)
 		defer cancel()
 		s.sendUntilConfirmed(ctx, r, isFinal)
 	}
@@ -331,7 +331,7 @@ func (s *session) delete() {
 	stop := context.AfterFunc(s.client.lifetime, func() { time.AfterFunc(stopWait+closeTimeout, cancel) })
 	defer stop()
 	if s.hasTakenMessages.Load() {
-		ctx, cancel := context.WithTimeout(ctx, minCallTime)
+		ctx, cancel := context.WithTimeout(ctx, briefWait)
 		defer cancel()
 		s.returnAbortedTakes(ctx)
 	}

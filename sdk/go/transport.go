@@ -78,6 +78,9 @@ func (t *transport) do(ctx context.Context, r request) (response *Response, err 
 	delays := backoff{limit: maxRequestBackoff}
 	var last error
 	for ctx.Err() == nil {
+		if r.update != nil {
+			r.update(&r)
+		}
 		if r.isWrite() {
 			r.mayBeSent = new(atomic.Bool)
 		}

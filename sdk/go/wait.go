@@ -11,15 +11,18 @@ const (
 	maxPoll = 5 * time.Second
 	// waitMargin is the extra time we allow for a wait's final response.
 	waitMargin = time.Second
-	// minCallTime is long enough for a single try to survive a Raft leader election.
-	minCallTime = 3 * time.Second
+	// minCallTime gives even a single try a second attempt after a frozen member.
+	minCallTime = 7 * time.Second
+	// briefWait limits a step that we can go on without. It's long enough to survive a Raft leader
+	// election.
+	briefWait = 3 * time.Second
 )
 
 // Wait limits how long a call waits for other clients, as in quorate.Wait(5 * time.Second). Zero
 // means try only once.
 //
 // During an outage, the call returns [ErrUnavailable] one second after the limit, but never in less
-// than 3 seconds.
+// than 7 seconds.
 type Wait time.Duration
 
 // waitLimit is the deadline for a [Wait]. The zero value means no limit.
