@@ -79,7 +79,7 @@ func Cache(file string) ConfigOption {
 // waiting for apply to return. Calls to apply never overlap, since a late one could undo a
 // rollback.
 func ApplyTimeout(timeout time.Duration) ConfigOption {
-	return configOption(func(o *configOptions) { o.applyTimeout = timeout })
+	return configOption(func(o *configOptions) { o.applyTimeout = min(timeout, maxTimeout) })
 }
 
 // Config loads a configuration, such as "shop/prod", into a struct or map and subscribes to new

@@ -10,7 +10,10 @@ import (
 	"time"
 )
 
-const inOrderVariable = "QUORATE_ENDPOINTS_IN_ORDER"
+const (
+	inOrderVariable = "QUORATE_ENDPOINTS_IN_ORDER"
+	maxTTL          = 365 * 24 * time.Hour // the longest that a member accepts
+)
 
 // Option overrides one of the defaults that [New] uses.
 type Option func(*clientOptions)
@@ -155,19 +158,20 @@ func WithTransport(transport http.RoundTripper) Option {
 	return func(o *clientOptions) { o.roundTripper = transport }
 }
 
-// WithTTL sets how long a session lives after its last keepalive. The default is 30 seconds.
+// WithTTL sets how long a session lives after its last keepalive. The default is 30 seconds, and
+// anything longer than a year counts as a year.
 //
 // A crashed process keeps its locks for at most one TTL. A holder loses its locks once two thirds
 // of the TTL have passed since it sent its last confirmed keepalive. This means that it can survive
 // an outage lasting a third of the TTL.
 func WithTTL(ttl time.Duration) Option {
-	return func(o *clientOptions) { o.ttl = ttl }
+	return func(o *clientOptions) { o.ttl = min(ttl, maxTTL) }
 }
 
 // WithTimeout sets the timeout for calls that don't wait for other clients. The default is 30
 // seconds.
 func WithTimeout(timeout time.Duration) Option {
-	return func(o *clientOptions) { o.timeout = timeout }
+	return func(o *clientOptions) { o.timeout = min(timeout, maxTimeout) }
 }
 
 // WithSessionDir names a private, local directory that one service's processes share. When one of

@@ -42,6 +42,7 @@ func (c *Client) Request(ctx context.Context, method, path string, body any, hea
 		return nil, invalid("%v", err)
 	}
 	wait, _ := time.ParseDuration(target.Query().Get("wait")) // most requests have no wait
+	wait = min(max(wait, 0), maxTimeout)
 	ctx, cancel := bindUntil(ctx, c.lifetime, time.Now().Add(wait+c.options.timeout))
 	defer cancel()
 	r := request{method: method, path: path, body: body, header: header, poll: wait}

@@ -16,6 +16,8 @@ const (
 	// briefWait limits a step that we can go on without. It's long enough to survive a Raft leader
 	// election.
 	briefWait = 3 * time.Second
+	// maxTimeout is as good as forever, but leaves room to add durations without an overflow.
+	maxTimeout = 100 * 365 * 24 * time.Hour
 )
 
 // Wait limits how long a call waits for other clients, as in quorate.Wait(5 * time.Second). Zero

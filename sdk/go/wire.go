@@ -72,7 +72,11 @@ func displayString(text string) string { return `%"` + escape(text) + `"` }
 
 // formatDuration formats d, rounding up to whole milliseconds.
 func formatDuration(d time.Duration) string {
-	return fmt.Sprintf("%dms", (d + time.Millisecond - 1).Milliseconds())
+	milliseconds := d.Milliseconds()
+	if d%time.Millisecond > 0 {
+		milliseconds++
+	}
+	return fmt.Sprintf("%dms", milliseconds)
 }
 
 // decodeJSON decodes what a member sent into one of our own types. The application's types go
