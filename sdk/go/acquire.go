@@ -52,16 +52,16 @@ func (c *Client) claim(ctx context.Context, spec claimSpec, o lockOptions) (*cla
 			return nil, err
 		}
 	}
-	noteDisplaced, stopWaiting := c.waiters.enter()
-	defer stopWaiting()
+	c.waiters.begin()
+	defer c.waiters.end()
 	for ctx.Err() == nil {
 		claim := c.useSession().addClaim(ctx, spec)
-		err := claim.await(ctx, o.limit, noteDisplaced)
+		err := claim.await(ctx, o.limit)
 		if err == nil {
 			return claim, nil
 		}
-		if claim.createRevision != 0 && errors.Is(err, ErrLost) {
-			noteDisplaced()
+		if errors.Is(err, ErrLost) {
+			claim.noteDisplaced()
 		}
 		go claim.release()
 		sleep(ctx, releaseWait, claim.released)
@@ -77,15 +77,18 @@ func (c *Client) claim(ctx context.Context, spec claimSpec, o lockOptions) (*cla
 
 // await blocks until the caller is the holder. If it returns ErrLost, the caller can try again with
 // a new claim.
-func (c *claim) await(ctx context.Context, limit waitLimit, noteDisplaced func()) error {
+func (c *claim) await(ctx context.Context, limit waitLimit) error {
 	for {
+		if err := c.session.awaitSafeStreams(ctx); err != nil {
+			return err
+		}
 		isLastTry := limit.remaining() == 0
 		response, err := c.put(ctx, isLastTry)
 		if err != nil {
 			return err
 		}
 		if c.createRevision != 0 && c.createRevision != response.CreateRevision {
-			noteDisplaced() // the claim was withdrawn, and this request recreated it
+			c.noteDisplaced() // the claim was withdrawn, and this request recreated it
 		}
 		// The client may not know its own namespace, since a service token can supply it. The
 		// claim's key starts with /NAMESPACE/, so we read it from there.

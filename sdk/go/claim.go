@@ -39,6 +39,7 @@ type claim struct {
 	createRevision int64 // from the latest response; the fencing token once granted
 	lastGranted    int64 // highest create revision reported as granted
 	lastLost       int64 // highest create revision reported as lost
+	wasCut         bool  // a stream ended in a way that may have withdrawn the claim
 	hasHolder      bool  // work may still be running, even after a loss
 
 	stopWatching func() // cancels what accept scheduled for the holder

@@ -17,7 +17,14 @@ type Client struct {
 	observer  *observer
 	transport *transport
 	gates     gates
-	waiters   waiters
+
+	// waiters counts the acquisitions that may have a queued claim. That includes one whose request
+	// is still in flight, since a member can queue a claim before we hear about it.
+	waiters activity
+	// withdrawals is canceled for good once a cut stream has cost a waiter its place. Until then,
+	// session streams ask the member to withdraw queued claims when they close.
+	withdrawals     context.Context
+	stopWithdrawals context.CancelFunc
 
 	sessionDir *sessionDir // nil if there's none
 
@@ -68,6 +75,7 @@ func New(options ...Option) (*Client, error) {
 	c := &Client{options: o, observer: observer, transport: transport, sessionDir: sessionDir}
 	c.lifetime, c.endLifetime = context.WithCancelCause(context.Background())
 	c.intake, c.stopIntake = context.WithCancelCause(c.lifetime)
+	c.withdrawals, c.stopWithdrawals = context.WithCancel(context.Background())
 	if o.endpointsInOrder {
 		go transport.failBack(c.intake)
 	}

@@ -39,7 +39,7 @@ type session struct {
 	holds            atomic.Int64
 	hasTakenMessages atomic.Bool // true if there may be deliveries
 	isStreaming      atomic.Bool
-	parkableStreams  atomic.Int64 // open connections whose closing withdraws queued claims
+	parkableStreams  activity // open connections whose closing withdraws queued claims
 	newestListing    atomic.Pointer[listing]
 
 	mayOpen      chan struct{} // closed once any backoff after a missed deadline ends

@@ -4,11 +4,14 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 )
+
+var streamHeader = http.Header{"Content-Type": {streamType}, "Revision": {"1"}}
 
 // silentMember accepts streams and never sends a line. If it's frozen, it doesn't even respond.
 type silentMember struct {
@@ -27,7 +30,7 @@ func (m *silentMember) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	body, writer := io.Pipe()
 	context.AfterFunc(r.Context(), func() { writer.CloseWithError(r.Context().Err()) })
-	return &http.Response{StatusCode: http.StatusOK, Header: http.Header{"Content-Type": {streamType}, "Revision": {"1"}}, Body: body}, nil
+	return &http.Response{StatusCode: http.StatusOK, Header: streamHeader, Body: body}, nil
 }
 
 // states describes each stream so far as "P" (parked), "x" (closed), or "-" (closed, and opened
@@ -64,16 +67,53 @@ func TestTimedOutStreamsStayParkedUntilNoClaimIsWaiting(t *testing.T) {
 					t.Fatalf("frozen: %v, streams: %s, want %s", member.isFrozen, got, want)
 				}
 			}
-			_, leave := s.client.waiters.enter()
+			s.client.waiters.begin()
 			expectAfter(4, "PPP-")
-			leave()
+			s.client.waiters.end()
 			expectAfter(0, "xxx-")
 
-			noteDisplaced, leave := s.client.waiters.enter()
-			noteDisplaced()
-			expectAfter(1, "xxx--")
-			leave()
-			expectAfter(1, "xxx--x")
+			s.client.waiters.begin()
+			expectAfter(1, "xxx-P")
+			s.client.stopWithdrawals()
+			expectAfter(1, "xxx-x-")
+			s.client.waiters.end()
+			expectAfter(1, "xxx-x--")
+		})
+	}
+}
+
+// endingMember ends each stream after sending these lines.
+type endingMember string
+
+func (lines endingMember) RoundTrip(*http.Request) (*http.Response, error) {
+	body := io.NopCloser(strings.NewReader(string(lines)))
+	return &http.Response{StatusCode: http.StatusOK, Header: streamHeader, Body: body}, nil
+}
+
+func TestLostPlaceStopsWithdrawalsOnlyAfterCutStream(t *testing.T) {
+	const goaway = `{"event":"goaway"}` + "\n"
+	for member, isCut := range map[http.RoundTripper]bool{
+		endingMember("\n"):             true,
+		&silentMember{}:                true,
+		endingMember("\n" + goaway):    false,
+		endingMember("<p>\n" + goaway): false, // the stream is parked by then
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			q := newResolvingClient(t, nil, WithEndpoints("127.0.0.1:1"), WithTransport(member))
+			s := &session{ctx: t.Context(), client: q, claims: map[string]*claim{}}
+			q.waiters.begin()
+			defer q.waiters.end()
+			queued := s.addClaim(t.Context(), claimSpec{})
+			s.readEvents(q.transport.newStream("sessions/1/events", resuming, nil), func(Event) error { return nil })
+			synctest.Wait()
+			s.addClaim(t.Context(), claimSpec{}).noteDisplaced()
+			if q.withdrawals.Err() != nil {
+				t.Errorf("%#v: a later claim stopped withdrawals", member)
+			}
+			queued.noteDisplaced()
+			if hasStopped := q.withdrawals.Err() != nil; hasStopped != isCut {
+				t.Errorf("%#v: withdrawals have stopped: %v", member, hasStopped)
+			}
 		})
 	}
 }

@@ -132,6 +132,12 @@ func (a *activity) end() {
 	}
 }
 
+func (a *activity) count() int {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.running
+}
+
 func (a *activity) run(task func()) {
 	a.begin()
 	go func() {
