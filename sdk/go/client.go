@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"time"
+	"weak"
 )
 
 // closeTimeout is how long Close waits for sessions to be deleted. Any that remain are left to
@@ -48,7 +49,7 @@ type Client struct {
 }
 
 // New creates a client, or returns an error if an option is invalid. The client doesn't connect
-// until its first call.
+// until its first call, unless it finds a dead process in its [WithSessionDir] directory.
 func New(options ...Option) (*Client, error) {
 	o := applyOptions(defaultOptions(), options)
 	if o.ttl <= 0 || o.timeout <= 0 {
@@ -78,6 +79,9 @@ func New(options ...Option) (*Client, error) {
 	c.withdrawals, c.stopWithdrawals = context.WithCancel(context.Background())
 	if o.endpointsInOrder {
 		go transport.failBack(c.intake)
+	}
+	if sessionDir != nil {
+		go watchSessionDir(c.lifetime, weak.Make(c), observer.reporter("session directory"))
 	}
 	return c, nil
 }

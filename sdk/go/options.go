@@ -181,8 +181,10 @@ func WithTimeout(timeout time.Duration) Option {
 // Use it for fenced work, since a subprocess or an in-flight write can outlive the process. See
 // docs/recipes/crashes.md.
 //
-// The client creates the directory if it's missing. [New] returns [ErrInvalid] if the absolute path
-// is longer than 70 bytes. Outside Linux, the client logs a warning and ignores the directory.
+// The client checks the directory every second, even while it's idle, and creates it when a session
+// opens. [New] returns [ErrInvalid] if the absolute path is longer than 70 bytes. The client logs a
+// warning and ignores the directory outside Linux, if it can't read the boot ID, or if the file
+// system doesn't support connecting to sockets.
 func WithSessionDir(path string) Option {
 	return func(o *clientOptions) { o.sessionDir = path }
 }

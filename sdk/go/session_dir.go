@@ -1,15 +1,22 @@
 package quorate
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
+	"io"
 	"log/slog"
+	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -20,18 +27,32 @@ const (
 	bootIDFile         = "/proc/sys/kernel/random/boot_id"
 )
 
+var errNoProof = errors.New("the directory can't prove that a process has died")
+
 // socketName matches ID.TAG, where ID is a session's ID.
-var socketName = regexp.MustCompile(`^([0-9a-f]+)\.([0-9a-f]{16})$`)
+var socketName = regexp.MustCompile(`^[0-9a-f]+\.[0-9a-f]{16}$`)
 
 // sessionDir is a directory with a listening socket for each session of a service's processes.
 //
 // The kernel closes a socket when its process dies, which lets another process prove the death and
 // close the session. Anything short of proof must leave the session alone.
 type sessionDir struct {
-	path      string
-	scanning  permits         // one scan at a time; also guards forbidden
-	forbidden map[string]bool // names of the sockets whose sessions we may not delete
+	path       string
+	bootIDFile string
+	refuses    func(path string) bool // whether a socket refuses connections
+	isIgnored  atomic.Bool            // set once we know that the directory can't prove a death
+
+	scanning permits               // one scan at a time; also guards skipped
+	skipped  map[string]skipReason // keyed by socket name
 }
+
+// skipReason says why a scan left a socket alone.
+type skipReason uint8
+
+const (
+	foreign   skipReason = iota + 1 // its tag didn't match, although it might for a later session
+	forbidden                       // we may not delete its session
+)
 
 // sessionSocket shows other processes that a session's owner is alive.
 type sessionSocket struct {
@@ -73,28 +94,40 @@ func newSessionDir(path string, logger *slog.Logger) (*sessionDir, error) {
 	if len(absolute) > maxSessionDirBytes {
 		return nil, invalid("session directory %q is longer than %d bytes; use a shorter path", absolute, maxSessionDirBytes)
 	}
-	return &sessionDir{path: absolute, scanning: make(permits, 1), forbidden: map[string]bool{}}, nil
+	return &sessionDir{
+		path:       absolute,
+		bootIDFile: bootIDFile,
+		refuses:    refusesConnections,
+		scanning:   make(permits, 1),
+		skipped:    map[string]skipReason{},
+	}, nil
 }
+
+func (d *sessionDir) pathOf(name string) string { return filepath.Join(d.path, name) }
 
 // listen creates a session's socket. The socket only gets its final name once it's listening, since
 // it refuses connections until then.
 func (d *sessionDir) listen(id, scope string) (*sessionSocket, error) {
-	bootID, err := os.ReadFile(bootIDFile)
-	if err != nil {
-		return nil, err
+	bootID, err := os.ReadFile(d.bootIDFile)
+	if bootID = bytes.TrimSpace(bootID); err != nil || len(bootID) == 0 {
+		return nil, fmt.Errorf("%w: failed to read the boot ID from %s: %v", errNoProof, d.bootIDFile, cmp.Or(err, io.EOF))
 	}
 	if err := os.MkdirAll(d.path, 0o700); err != nil {
 		return nil, err
 	}
 	socket := &sessionSocket{
-		origin: socketOrigin{strings.TrimSpace(string(bootID)), scope},
-		path:   filepath.Join(d.path, id+".new"),
+		origin: socketOrigin{string(bootID), scope},
+		path:   d.pathOf(id + ".new"),
 	}
 	if socket.descriptor, err = listenAt(socket.path); err != nil {
 		return nil, err
 	}
+	if d.refuses(socket.path) {
+		socket.remove()
+		return nil, fmt.Errorf("%w: its file system refuses connections to a live socket", errNoProof)
+	}
 	file, err := identifySocket(socket.path)
-	final := filepath.Join(d.path, id+"."+socket.origin.tag(file))
+	final := d.pathOf(id + "." + socket.origin.tag(file))
 	if err == nil {
 		err = os.Rename(socket.path, final)
 	}
@@ -112,34 +145,55 @@ func (s *sessionSocket) remove() {
 	closeSocket(s.descriptor)
 }
 
-// deadSession returns the ID of the session that the named file belongs to, if the file proves that
-// the session's process has died.
+// list returns the sorted names that look like a session's socket, and forgets any skipped sockets
+// that are gone. The caller must hold the scanning permit.
+func (d *sessionDir) list() (names []string, err error) {
+	entries, err := os.ReadDir(d.path)
+	for _, entry := range entries {
+		if socketName.MatchString(entry.Name()) {
+			names = append(names, entry.Name())
+		}
+	}
+	if err == nil {
+		maps.DeleteFunc(d.skipped, func(name string, _ skipReason) bool {
+			_, exists := slices.BinarySearch(names, name)
+			return !exists
+		})
+	}
+	return names, err
+}
+
+// deadSession returns the ID of the session that a listed file belongs to, if the file proves that
+// the session's process has died. It remembers a socket whose tag doesn't match.
 func (d *sessionDir) deadSession(name string, origin socketOrigin) (id string, isDead bool) {
-	match := socketName.FindStringSubmatch(name)
-	if match == nil {
+	id, tag, _ := strings.Cut(name, ".")
+	file, err := identifySocket(d.pathOf(name))
+	if err != nil {
 		return "", false
 	}
-	path := filepath.Join(d.path, name)
-	file, err := identifySocket(path)
-	return match[1], err == nil && origin.tag(file) == match[2] && refusesConnections(path)
+	if origin.tag(file) != tag {
+		d.skipped[name] = foreign
+		return "", false
+	}
+	return id, d.refuses(d.pathOf(name))
 }
 
 // scan closes the sessions of dead processes. Any failures are left to the next scan.
 func (d *sessionDir) scan(ctx context.Context, c *Client, origin socketOrigin) {
-	if d.scanning.acquire(ctx) != nil {
+	if d.isIgnored.Load() || d.scanning.acquire(ctx) != nil {
 		return
 	}
 	defer d.scanning.release()
-	entries, err := os.ReadDir(d.path)
+	names, err := d.list()
 	if err != nil {
 		c.observer.logger.Debug("quorate: failed to scan the session directory", "error", err)
 	}
-	for _, entry := range entries {
-		if d.forbidden[entry.Name()] {
+	for _, name := range names {
+		if d.skipped[name] == forbidden {
 			continue
 		}
-		if id, isDead := d.deadSession(entry.Name(), origin); isDead {
-			d.closeSession(ctx, c, id, entry.Name())
+		if id, isDead := d.deadSession(name, origin); isDead {
+			d.closeSession(ctx, c, id, name)
 		}
 	}
 }
@@ -152,9 +206,9 @@ func (d *sessionDir) closeSession(ctx context.Context, c *Client, id, name strin
 		logger.Info("quorate: closed the session of a dead process")
 		fallthrough
 	case isAbsent(problem):
-		_ = os.Remove(filepath.Join(d.path, name)) // another process may have been faster
+		_ = os.Remove(d.pathOf(name)) // another process may have been faster
 	case problem.Status == http.StatusForbidden:
-		d.forbidden[name] = true
+		d.skipped[name] = forbidden
 		logger.Warn("quorate: not allowed to close the session of a dead process; "+
 			"processes that share a session directory need the same identity", "directory", d.path, "error", err)
 	default:
@@ -162,12 +216,20 @@ func (d *sessionDir) closeSession(ctx context.Context, c *Client, id, name strin
 	}
 }
 
-// joinSessionDir creates the session's socket, if the client has a session directory.
+// joinSessionDir creates the session's socket, if the client has a usable session directory.
 func (s *session) joinSessionDir() (err error) {
-	if d := s.client.sessionDir; d != nil {
-		if s.socket, err = d.listen(s.id, s.scope); err != nil {
-			return fmt.Errorf("quorate: failed to create a socket in the session directory %s: %w", d.path, err)
+	d := s.client.sessionDir
+	if d == nil || d.isIgnored.Load() {
+		return nil
+	}
+	switch s.socket, err = d.listen(s.id, s.scope); {
+	case errors.Is(err, errNoProof):
+		if !d.isIgnored.Swap(true) {
+			s.client.observer.logger.Warn("quorate: ignoring the session directory; "+
+				"a dead process will keep its locks until its session expires", "directory", d.path, "reason", err)
 		}
+	case err != nil:
+		return fmt.Errorf("quorate: failed to create a socket in the session directory %s: %w", d.path, err)
 	}
 	return nil
 }

@@ -6,8 +6,11 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 // newTestSessionDir avoids [testing.T.TempDir], whose paths can be too long.
@@ -59,11 +62,66 @@ func TestClosedSocketOnlyProvesDeathToSameBootAndScope(t *testing.T) {
 }
 
 func TestSessionDirLengthIsLimited(t *testing.T) {
-	longest := "/" + strings.Repeat("d", maxSessionDirBytes-1)
-	if _, err := New(WithSessionDir(longest)); err != nil {
-		t.Errorf("the longest path is rejected: %v", err)
-	}
+	prefix := newTestSessionDir(t).path
+	longest := prefix + strings.Repeat("d", maxSessionDirBytes-len(prefix))
+	newResolvingClient(t, nil, WithSessionDir(longest))
 	if _, err := New(WithSessionDir(longest + "d")); !errors.Is(err, ErrInvalid) {
 		t.Errorf("got %v for a path that is too long", err)
+	}
+}
+
+func TestSessionDirThatCannotProveDeathIsIgnored(t *testing.T) {
+	member := newFakeMember(t, "127.0.0.1:0")
+	member.Start()
+	for reason, sabotage := range map[string]func(*sessionDir){
+		"boot ID":             func(d *sessionDir) { d.bootIDFile = d.pathOf("missing") },
+		"refuses connections": func(d *sessionDir) { d.refuses = func(string) bool { return true } },
+	} {
+		d := newTestSessionDir(t)
+		sibling, err := d.listen("1f", "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer sibling.remove()
+		sabotage(d)
+		var log strings.Builder
+		q := newResolvingClient(t, nil, WithEndpoints(member.URL))
+		q.sessionDir, q.observer.logger = d, slog.New(slog.NewTextHandler(&log, nil))
+		for range 2 {
+			s := q.newSession()
+			if err := await(s.ctx, s.opened); err != nil && err != errDeadlineMissed {
+				t.Errorf("%s: the session failed to open: %v", reason, err)
+			}
+			s.end(errUnused)
+			if names, _ := filepath.Glob(d.pathOf("*")); !slices.Equal(names, []string{sibling.path}) {
+				t.Errorf("%s: the directory contains %v", reason, names)
+			}
+			<-s.closed
+		}
+		if text := log.String(); strings.Count(text, "ignoring the session directory") != 1 || !strings.Contains(text, reason) {
+			t.Errorf("%s: got the log %s", reason, text)
+		}
+	}
+}
+
+func TestSessionDirWatchEndsWhenClientIsClosedOrDropped(t *testing.T) {
+	path := newTestSessionDir(t).path
+	// A synctest bubble fails if any of its goroutines never exits.
+	synctest.Test(t, func(t *testing.T) {
+		q := newResolvingClient(t, nil, WithSessionDir(path))
+		time.Sleep(3 * watchInterval)
+		q.Close()
+	})
+	synctest.Test(t, func(t *testing.T) {
+		if _, err := New(WithSessionDir(path)); err != nil {
+			t.Fatal(err)
+		}
+		for range 5 {
+			runtime.GC()
+			time.Sleep(watchInterval)
+		}
+	})
+	if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("an idle client created the directory: %v", err)
 	}
 }
