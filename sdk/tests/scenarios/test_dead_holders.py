@@ -114,9 +114,11 @@ def test_idle_process_frees_a_dead_holders_lock(each_service, api):
         name = service.name
         old, _ = service.start(fresh=True)
         old.hold(name)
+        (socket,) = service.directory.iterdir()
         old.kill()
         replacement, _ = service.start()
         api.expect(f"locks/{name}", {"holder": None})
+        eventually(lambda: not socket.exists(), "the socket's removal")
         replacement.close()
 
         # A sibling that was already running notices too.
@@ -135,11 +137,14 @@ def test_idle_process_opens_one_session_for_a_foreign_socket(each_service, api):
     def scenario(service):
         session = Session(api)
         socket = session.die(service.directory, scope="another cluster")
-        _, proxy = service.start()
-        eventually(lambda: proxy.matching("PUT .*/sessions/"), "a session")
-        opened = proxy.matching("PUT .*/sessions/")[0].line.rsplit("/", 1)[1]
-        eventually(lambda: api.attempt("GET", f"sessions/{opened}")[0] == 200, "it")
+        _, proxy = service.start(ttl=TTL)
+        # The first keepalive comes well after the scan.
+        opened = proxy.await_success("/keepalive").line.split("/")[-2]
         api.request("DELETE", f"sessions/{opened}")
+        eventually(
+            lambda: any(each.status == 404 for each in proxy.matching("/keepalive")),
+            "the client to learn that it has no session",
+        )
         time.sleep(3)  # The client looks every second.
         assert len({each.line for each in proxy.matching("PUT .*/sessions/")}) == 1
         assert socket.exists() and session.exists()
@@ -288,13 +293,14 @@ def test_sockets_that_only_look_dead_are_left_alone(each_service, api, tmp_path)
 def test_socket_is_removed_only_when_a_member_confirms(each_service, api):
     def scenario(service):
         expired, forbidden, unconfirmed = sessions = [Session(api) for _ in range(3)]
-        sockets = {each: each.die(service.directory) for each in sessions}
         api.request("DELETE", expired.path)
         client, proxy = service.start()
         denial = proxy.outage(
             Action.FAIL, forbidden.path, status=403, code="permission-denied"
         )
         wrong_route = proxy.outage(Action.FAIL, unconfirmed.path, status=404)
+        # An idle client acts on these too, so the faults have to be in place first.
+        sockets = {each: each.die(service.directory) for each in sessions}
         api.hold(service.name)
         waiter = queue_behind(api, client, service.name)
         eventually(lambda: not sockets[expired].exists(), "the socket's removal")

@@ -265,7 +265,9 @@ def test_proxy_that_keeps_cutting_streams_costs_a_client_one_place(each_sdk, api
         waiter = Waiter(client, proxy, api)
         proxy.disconnect()
         waiter.await_rejoin()
-        eventually(lambda: not has_header(waiter.stream()), "a stream without the header")
+        eventually(
+            lambda: not has_header(waiter.stream()), "a stream without the header"
+        )
         for _ in range(2):
             for _ in range(2):
                 assert not has_header(waiter.stream())
