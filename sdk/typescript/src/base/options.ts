@@ -76,7 +76,8 @@ export interface ClientOptions {
      * `docs/recipes/crashes.md`.
      *
      * Defaults to `QUORATE_SESSION_DIR`, and an empty string means none. The absolute path can be
-     * up to 70 bytes long. Outside Linux, the client logs a warning and ignores the directory.
+     * up to 70 bytes long. The client logs a warning and ignores the directory outside Linux, if it
+     * can't read the boot ID, or if the file system refuses connections to live sockets.
      */
     sessionDir?: string;
     /** Called whenever the connection state changes. */
@@ -98,7 +99,7 @@ export interface WaitOptions extends CallOptions {
     /**
      * How long to wait before giving up. Use 0 to try only once.
      *
-     * During an outage, the call fails one second after this limit, but never in less than 3
+     * During an outage, the call fails one second after this limit, but never in less than 7
      * seconds. If you don't set a limit, the call also waits through outages.
      */
     waitMs?: number;

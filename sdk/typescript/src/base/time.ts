@@ -9,8 +9,10 @@ import type { WaitOptions } from "./options.js";
  * paused.
  */
 export const POLL_MS = 5000;
-/** The minimum time we give a call, which is enough to survive a Raft leader election. */
+/** How long we give a request that's only worth a brief try. It survives a Raft leader election. */
 export const SHORTEST_CALL_MS = 3000;
+/** The minimum time we give a call with `waitMs`, which allows a retry after a frozen member. */
+const SHORTEST_WAITING_CALL_MS = 7000;
 /** How long to wait for something that's already in progress, such as a last try or a release. */
 export const GRACE_MS = 1000;
 export const LONGEST_TIMER_MS = 2 ** 31 - 1;
@@ -75,7 +77,8 @@ export class Wait implements Limit {
     constructor({ waitMs = Infinity, signal }: WaitOptions = {}) {
         checkDurations({ waitMs });
         this.until = within(waitMs, signal);
-        this.deadline = clock() + Math.max(waitMs + GRACE_MS, SHORTEST_CALL_MS);
+        this.deadline =
+            clock() + Math.max(waitMs + GRACE_MS, SHORTEST_WAITING_CALL_MS);
         this.signal = signal;
     }
 
@@ -151,9 +154,9 @@ export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
 }
 
 /** Waits like `sleep`, but doesn't keep the process alive. */
-export async function pause(ms: number, signal: AbortSignal): Promise<void> {
+export async function pause(ms: number, signal?: AbortSignal): Promise<void> {
     const limit = inBackground(ms, signal);
-    await new Condition().waitFor(() => signal.aborted, limit);
+    await new Condition().waitFor(() => signal?.aborted, limit);
 }
 
 /** Waits for `work` however long it takes, and calls `onLate` if the deadline passes first. */

@@ -7,8 +7,13 @@ export interface Encoded {
     encoding?: string;
 }
 
+/**
+ * Formats a duration for the API. A member can't parse an exponent or `Infinity`, so we cap the
+ * number, and the member can then say which range it accepts.
+ */
 export function formatDuration(ms: number | undefined): string | undefined {
-    return ms === undefined ? undefined : `${Math.ceil(ms)}ms`;
+    if (ms === undefined) return undefined;
+    return `${Math.min(Math.ceil(ms), Number.MAX_SAFE_INTEGER)}ms`;
 }
 
 /** Converts a duration in seconds from the API, such as `"1.5s"`, to milliseconds. */

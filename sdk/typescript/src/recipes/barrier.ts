@@ -12,6 +12,7 @@ import { segment, withQuery } from "../base/paths.js";
 import { Wait } from "../base/time.js";
 import { formatDuration } from "../base/values.js";
 import type { Context } from "../transport/context.js";
+import { Request } from "../transport/request.js";
 
 /** Options for {@link Quorate.barrier}. */
 export interface BarrierOptions {
@@ -131,13 +132,17 @@ export function barrier(
     ): Promise<void> {
         let pollMs = revision ? wait.nextPollMs() : 0;
         for (; ; pollMs = wait.nextPollMs()) {
-            const target = withQuery(path, {
-                round,
-                wait: formatDuration(pollMs),
-                create_revision: revision,
-            });
+            const request = new Request("GET", path, { pollMs });
+            // A retry only asks for what's left of the wait.
+            const setQuery = () => {
+                request.path = withQuery(path, {
+                    round,
+                    wait: formatDuration(wait.nextPollMs(request.pollMs)),
+                    create_revision: revision,
+                });
+            };
             try {
-                await context.call("GET", target, wait, { pollMs });
+                await context.send(request, wait, setQuery);
                 return;
             } catch (error) {
                 if (!hasCode(error, "wait-timeout")) throw error;

@@ -63,9 +63,17 @@ export class Context {
         if (!this.mayWait()) throw new Closed();
     };
 
-    send(request: Request, limit: Limit): Promise<RawResponse> {
+    /** Sends a request, calling `prepare` before each attempt. */
+    send(
+        request: Request,
+        limit: Limit,
+        prepare?: () => void,
+    ): Promise<RawResponse> {
         const check = request.pollMs ? this.checkMayWait : this.checkOpen;
-        return this.transport.send(request, limit, check);
+        return this.transport.send(request, limit, () => {
+            check();
+            prepare?.();
+        });
     }
 
     get<T>(path: string, limit?: Partial<Limit>): Promise<T> {
