@@ -27,7 +27,9 @@ function resolveWith(lookUp) {
 }
 
 function echo({ socket, headers }, response) {
-  response.end(`${socket.localAddress} ${headers.host}`);
+  response
+    .setHeader("revision", 1)
+    .end(`${socket.localAddress} ${headers.host}`);
 }
 
 async function listen(ip, port = 0, server = http.createServer(echo)) {

@@ -34,7 +34,7 @@ beforeEach(async () => {
   headers = undefined;
   server = createServer((request, response) => {
     headers = request.headers;
-    response.end('{"value":1}');
+    response.setHeader("revision", 1).end('{"value":1}');
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
 });

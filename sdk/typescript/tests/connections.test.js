@@ -11,7 +11,7 @@ test("a closed idle connection is replaced without a failover", async () => {
     keys.push(headers["idempotency-key"]);
     if (used.has(socket)) return socket.destroy();
     used.add(socket);
-    response.end('{"value":1}');
+    response.setHeader("revision", 1).end('{"value":1}');
   });
   await once(proxy.listen(0, "127.0.0.1"), "listening");
   const logger = { warn: jest.fn() };
@@ -29,7 +29,11 @@ test("a closed idle connection is replaced without a failover", async () => {
 });
 
 test("an idle connection is closed before the limit that a proxy announces", async () => {
-  const headers = { connection: "keep-alive", "keep-alive": "timeout=2" };
+  const headers = {
+    connection: "keep-alive",
+    "keep-alive": "timeout=2",
+    revision: 1,
+  };
   const proxy = createServer({ keepAliveTimeout: 0 }, (_, response) =>
     response.writeHead(200, headers).end('{"value":1}'),
   );
@@ -56,7 +60,7 @@ describe("a write that must not be repeated", () => {
     proxy = createServer(({ socket }, response) => {
       sockets.push(socket);
       if (losesResponses) socket.destroy();
-      else response.end("{}");
+      else response.setHeader("revision", 1).end("{}");
     });
     await once(proxy.listen(0, "127.0.0.1"), "listening");
     const endpoints = `127.0.0.1:${proxy.address().port}`;

@@ -15,7 +15,7 @@ const echo = createServer(async (request, response) => {
     request.method === "POST"
       ? { token: encodeURI((await json(request)).password) }
       : request.headers.authorization;
-  response.end(JSON.stringify(document));
+  response.setHeader("revision", 1).end(JSON.stringify(document));
 });
 
 beforeAll(() => once(echo.listen(0, "127.0.0.1"), "listening"));

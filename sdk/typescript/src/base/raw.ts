@@ -16,19 +16,14 @@ export interface RequestOptions extends CallOptions {
 /** A successful response. */
 export class RawResponse {
     readonly status: number;
+    readonly headers: IncomingHttpHeaders;
     readonly body: Buffer;
-    readonly #incoming: IncomingMessage;
 
     /** @internal */
     constructor(incoming: IncomingMessage, body: Buffer) {
         this.status = incoming.statusCode ?? 0;
+        this.headers = incoming.headers;
         this.body = body;
-        this.#incoming = incoming;
-    }
-
-    // Node parses the headers on first use, and most calls never need them.
-    get headers(): IncomingHttpHeaders {
-        return this.#incoming.headers;
     }
 
     /** Parses the body as JSON, or returns `null` if it's empty. */

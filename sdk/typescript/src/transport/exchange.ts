@@ -8,6 +8,7 @@ import type { TLSSocket } from "node:tls";
 import { RawResponse } from "../base/raw.js";
 import { clamp, clock, LONGEST_TIMER_MS, onAbort } from "../base/time.js";
 import { applyIdleLimit } from "./agent.js";
+import { isEventStream } from "./classification.js";
 import type { Endpoint } from "./endpoint.js";
 import type { Pacing } from "./pacing.js";
 import type { Request } from "./request.js";
@@ -23,8 +24,7 @@ export class Exchange {
     mayBeSent = false;
     /** Whether the whole response has been read. */
     isComplete = false;
-    /** Resolves with nothing as soon as a stream opens, or else with the whole response. */
-    readonly #outcome = Promise.withResolvers<RawResponse | undefined>();
+    readonly #outcome = Promise.withResolvers<RawResponse>();
     readonly #unsubscribe: () => void;
     /** Aborts when the stream is parked, which interrupts its reader. */
     readonly #parking = new AbortController();
@@ -51,8 +51,8 @@ export class Exchange {
         this.#unsubscribe = onAbort(signal, () => this.end("abort"));
     }
 
-    /** The whole response. For a stream that a member has accepted, use `lines` instead. */
-    get response(): Promise<RawResponse | undefined> {
+    /** The whole response, except that a stream leaves its body for `lines` to read. */
+    get response(): Promise<RawResponse> {
         return this.#outcome.promise;
     }
 
@@ -106,18 +106,14 @@ export class Exchange {
         if (!this.isComplete) this.#closeOrPark();
     }
 
-    get #isEventStream(): boolean {
-        return Boolean(
-            this.#incoming?.headers["content-type"]?.includes("ndjson"),
-        );
-    }
-
     #closeOrPark(): void {
         if (this.#isParked) return;
         // A member that hasn't responded yet may still open the stream.
         const mayBeStreaming =
             !this.#outgoing.destroyed &&
-            (this.#incoming ? this.#isEventStream : this.mayBeSent);
+            (this.#incoming
+                ? isEventStream(this.#incoming.headers)
+                : this.mayBeSent);
         if (mayBeStreaming && this.request.park?.(this.#outgoing)) {
             this.#isParked = true;
             this.#parking.abort();
@@ -157,8 +153,8 @@ export class Exchange {
         const { resolve, reject } = this.#outcome;
         if (!this.#outgoing.reusedSocket) applyIdleLimit(incoming);
         if (this.#isParked) return void incoming.resume();
-        if (this.request.isStream && this.#isEventStream)
-            return resolve(undefined);
+        if (this.request.isStream && isEventStream(incoming.headers))
+            return resolve(new RawResponse(incoming, Buffer.alloc(0)));
         const chunks: Buffer[] = [];
         incoming
             .on("data", (chunk) => chunks.push(chunk))

@@ -9,8 +9,23 @@ import type { Options } from "../base/defaults.js";
 import type { Diagnostics } from "../base/diagnostics.js";
 import { Problem, Unavailable } from "../base/errors.js";
 import type { RawResponse, StreamEvent } from "../base/raw.js";
-import { Backoff, clock, type Limit, sleep, within } from "../base/time.js";
+import {
+    Backoff,
+    clock,
+    type Limit,
+    pause,
+    sleep,
+    within,
+} from "../base/time.js";
 import { parseDuration } from "../base/values.js";
+import {
+    classify,
+    classifyLine,
+    Failure,
+    final,
+    LOGIN_PATH,
+    STREAM_TYPE,
+} from "./classification.js";
 import { decide, type Result, type Route } from "./decision.js";
 import type { Endpoint } from "./endpoint.js";
 import { Exchange } from "./exchange.js";
@@ -23,7 +38,6 @@ import { traced } from "./tracing.js";
 /** How each version of OpenSSL reports a plain HTTP response to its handshake. */
 const NOT_TLS = /wrong version number|record layer failure|length too long/;
 
-const GOAWAY = "the member asked the client to reconnect (goaway)";
 const FAILBACK_MS = 10_000;
 const PARALLEL_REQUESTS = 64;
 /**
@@ -33,14 +47,12 @@ const PARALLEL_REQUESTS = 64;
  */
 const SHEDDING_MS = 500;
 const LONGEST_BACKOFF_MS = 1000;
-const LOGIN_PATH = "/v3/auth/authenticate";
 const LOCAL_LOGIN = { "grpc-metadata-quorate-local-login": "true" };
 /**
  * Members ignore this token until authentication is enabled. After that, they return a 401, which
  * makes us log in.
  */
 const PLACEHOLDER_TOKEN = "anonymous";
-const STREAM_TYPE = "application/x-ndjson";
 /** Heartbeats are most of what an idle client costs the cluster, so we ask for fewer of them. */
 const HEARTBEAT_INTERVAL = "10s";
 
@@ -103,7 +115,7 @@ export class Transport {
             if (request.kind === "unrepeatable")
                 await endpoint.dropClosed(request.pool);
             exchange = this.#begin(endpoint, request, timeoutMs, signal);
-            return this.#checkResponse(request, (await exchange.response)!);
+            return this.#checkResponse(request, await exchange.response);
         } catch (error) {
             throw this.#fail(request, exchange, error, signal);
         } finally {
@@ -134,21 +146,14 @@ export class Transport {
                 pollMs,
                 signal,
             );
-            const response = await exchange.response;
-            if (response) {
-                this.#checkResponse(request, response);
-                throw new TypeError(`${request.path} is not an event stream`);
-            }
+            this.#checkResponse(request, await exchange.response);
             // We no longer need the detour. If the stream goes silent later, it will reconnect at
             // the current endpoint.
             request.detour = undefined;
             request.phase = "open";
-            request.wasUnauthorized = false;
-            this.#noteConnected();
             for await (const line of exchange.lines()) {
-                const event = line.trim() ? request.parse(line) : undefined;
-                if (event?.event === "goaway")
-                    throw new Problem(GOAWAY, "goaway", 503);
+                const event = classifyLine<T>(line, request.parse);
+                if (event instanceof Failure) throw event;
                 yield event;
             }
         } catch (error) {
@@ -325,11 +330,10 @@ export class Transport {
     }
 
     #checkResponse(request: Request, response: RawResponse): RawResponse {
-        const isSuccess = response.status < 300 || response.status === 304;
-        const problem = isSuccess ? undefined : problemOf(response);
-        if (request.isMeasured && (!problem || problem.code))
+        const failure = classify(request, response);
+        if (request.isMeasured && (!failure || isFromMember(failure)))
             this.pacing.onResponse(clock() - request.sentAt);
-        if (problem) throw problem;
+        if (failure) throw failure;
         request.wasUnauthorized = false;
         this.#noteConnected();
         return response;
@@ -343,8 +347,10 @@ export class Transport {
         signal?: AbortSignal,
     ): unknown {
         let result: Result = "rejected";
-        if (error instanceof Problem)
-            result = this.#classifyProblem(request, error);
+        // The login was rejected, which counts as a rejection of the request that needed it.
+        if (error instanceof Problem) error = final(error);
+        if (error instanceof Failure)
+            [result, error] = [this.#noteFailure(request, error), error.error];
         else if (exchange && !exchange.isComplete)
             [result, error] = this.#classifyBroken(exchange, error, signal);
         request.wasUnauthorized = hasStatus(error, 401);
@@ -371,18 +377,13 @@ export class Transport {
         return Object.assign(new AttemptFailed(reason), details);
     }
 
-    /** Classifies an error response. If it has no code, it came from a proxy. */
-    #classifyProblem(request: Request, problem: Problem): Result {
-        const { status, code, document } = problem;
-        const isTemporary = status >= 500 || status === 408 || status === 429;
-        const isUnknown = "outcome" in document;
-        if (isUnknown || (document.retryable ?? isTemporary)) {
-            if (isUnknown || !code) request.markInDoubt();
-            if (!code) return "broken";
-            return status >= 500 ? "unavailable" : "throttled";
-        }
-        if (code) this.#noteConnected();
-        if (status !== 401) return "rejected";
+    /** Records what a failed response tells us, and returns the attempt's result. */
+    #noteFailure(request: Request, failure: Failure): Result {
+        const { result, isUnknown } = failure;
+        if (isUnknown) request.markInDoubt();
+        const isFinal = result === "rejected" || result === "unauthorized";
+        if (isFinal && isFromMember(failure)) this.#noteConnected();
+        if (result !== "unauthorized") return result;
         // Another request may have refreshed the token in the meantime, and we don't want to
         // discard the new one.
         if (request.headers.authorization === `Bearer ${this.#token}`)
@@ -540,17 +541,18 @@ async function waitToRetry(
     check?: () => void,
 ): Promise<void> {
     const began = clock();
+    const wait = request.isBackground ? pause : sleep;
     const remaining = () => {
         const halfMs = (Math.min(deadline, request.neededBy()) - began) / 2;
         const delayMs = Math.max(backoffMs, Math.min(paceMs, halfMs));
         return Math.min(began + delayMs, deadline) - clock();
     };
     while (remaining() > LONGEST_BACKOFF_MS) {
-        await sleep(LONGEST_BACKOFF_MS, signal);
+        await wait(LONGEST_BACKOFF_MS, signal);
         signal?.throwIfAborted();
         check?.();
     }
-    await sleep(remaining(), signal);
+    await wait(remaining(), signal);
 }
 
 async function probe(endpoint: Endpoint, pacing: Pacing): Promise<boolean> {
@@ -559,7 +561,7 @@ async function probe(endpoint: Endpoint, pacing: Pacing): Promise<boolean> {
     let exchange;
     try {
         exchange = new Exchange(endpoint, request, path, ATTEMPT_MS, pacing);
-        return (await exchange.response)?.status === 200;
+        return (await exchange.response).status === 200;
     } catch {
         return false;
     } finally {
@@ -567,13 +569,6 @@ async function probe(endpoint: Endpoint, pacing: Pacing): Promise<boolean> {
     }
 }
 
-function problemOf(response: RawResponse): Problem {
-    const { status, headers, body } = response;
-    if (headers["content-type"]?.startsWith("application/problem+json")) {
-        const document = response.json<Record<string, string> | null>() ?? {};
-        const { detail = "", code } = document;
-        if (code) return new Problem(detail, code, status, document);
-    }
-    const text = body.toString("utf8", 0, 200).replace(/\s+/g, " ");
-    return new Problem(`status ${status}: ${text}`, "", status);
+function isFromMember({ error }: Failure): boolean {
+    return error instanceof Problem && error.code !== "";
 }
