@@ -44,8 +44,8 @@ export class Claim extends Holder {
      * Called once a member has confirmed the deletion, or once we know that no deletion is needed.
      */
     onDeleted?: () => void;
-    /** Whether this acquisition has had to rejoin the queue, with this claim or an earlier one. */
-    hasLostPlace = false;
+    /** Whether a stream broke during the wait, which may have made its member withdraw the claim. */
+    mayBeWithdrawn = false;
     /** The end of a UUID has 62 random bits, which is plenty within one session. */
     readonly #idSuffix = randomUUID().slice(-17);
     /** Whether a PUT may have created the claim, in which case we need to send a DELETE. */
@@ -102,10 +102,7 @@ export class Claim extends Holder {
             const { checkMayWait } = session.context;
             const response = await session.send(request, wait, checkMayWait);
             this.#mayExist = true;
-            const document = response.json<ClaimDocument>();
-            const { create_revision: previous } = this.document ?? document;
-            this.hasLostPlace ||= document.create_revision !== previous;
-            this.document = document;
+            this.document = response.json<ClaimDocument>();
         } catch (error) {
             this.#mayExist ||= request.phase === "in-doubt";
             if (!hasCode(error, "lock-held")) throw error;

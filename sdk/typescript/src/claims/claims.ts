@@ -13,7 +13,7 @@ import type { Session } from "../session/session.js";
 import type { Sessions } from "../session/sessions.js";
 import type { Context } from "../transport/context.js";
 import { Claim, type Target } from "./claim.js";
-import { SessionStream } from "./session-stream.js";
+import { SessionStream, type StreamPolicy } from "./session-stream.js";
 import { ClaimTable } from "./table.js";
 
 /** Manages a client's claims, with one table and one stream per session. */
@@ -23,6 +23,7 @@ export class Claims {
     /** The callers waiting for each resource, in order of arrival. */
     readonly #gates = new Map<string, Set<Condition>>();
     readonly #streams = new WeakMap<Session, SessionStream>();
+    readonly #policy: StreamPolicy = { withdrawsOnClose: true };
     readonly #warned = new WeakSet<Claim>();
 
     constructor(
@@ -31,7 +32,10 @@ export class Claims {
     ) {
         sessions.on("created", (session) => {
             const table = new ClaimTable(session);
-            this.#streams.set(session, new SessionStream(session, table));
+            this.#streams.set(
+                session,
+                new SessionStream(session, table, this.#policy),
+            );
             const { directory } = sessions;
             if (!directory) return;
             session.on("tick", () => {
@@ -51,16 +55,13 @@ export class Claims {
             this.context.checkMayWait();
             return first() === changed;
         };
-        let hasLostPlace = false;
         try {
             // If the wait expires, the caller bypasses the gate for its last try.
             if (!isFirst()) await changed.waitFor(isFirst, wait.until);
             for (;;) {
                 wait.signal?.throwIfAborted();
                 const claim = new Claim(this.sessions, target, changed);
-                claim.hasLostPlace = hasLostPlace;
                 if (await this.#tryClaim(claim, wait)) return claim;
-                hasLostPlace = claim.hasLostPlace;
                 this.context.checkMayWait();
             }
         } finally {
@@ -90,11 +91,12 @@ export class Claims {
             this.tableOf(session).add(claim);
             if (await this.#waitForGrant(claim, wait)) return true;
         } catch (error) {
-            const isLost =
-                error instanceof SessionEnded || hasCode(error, "claim-lost");
+            const isClaimLost = hasCode(error, "claim-lost");
+            if (isClaimLost)
+                this.#streams.get(claim.session!)!.onPlaceLost(claim);
             if (error instanceof LockHeld)
                 this.sessions.directory?.scanSoon(claim.session!);
-            if (!isLost) {
+            if (!isClaimLost && !(error instanceof SessionEnded)) {
                 // `LockHeld` means that a member has just responded, so the withdrawal will be
                 // quick and we can await it. After any other error, such as an abort, we mustn't
                 // wait for the withdrawal.
@@ -109,6 +111,7 @@ export class Claims {
 
     async #waitForGrant(claim: Claim, wait: Wait): Promise<boolean> {
         const session = claim.session!;
+        const stream = this.#streams.get(session)!;
         const isDecided = () => {
             session.check();
             this.context.checkMayWait();
@@ -119,12 +122,15 @@ export class Claims {
             // The grant event may be late, so we ask one more time after the wait expires. Only
             // that last response can result in `LockHeld`.
             const isLastTry = wait.isOver;
+            const place = claim.document?.create_revision;
             await claim.put(session, wait, isLastTry);
+            if (place && place !== claim.document!.create_revision)
+                stream.onPlaceLost(claim);
             if (isDecided()) break;
             await this.#waitForEvent(claim, wait, isDecided);
         } while (!isDecided());
         if (claim.outcome === "gone") {
-            claim.hasLostPlace = true;
+            stream.onPlaceLost(claim);
             return false;
         }
         claim.beginHold(session);

@@ -7,12 +7,15 @@
 // We ask the member to withdraw our queued claims if the stream closes, so that a crashed process
 // leaves the queue. A member can't tell a crash from a client that hangs up, so while a claim is
 // waiting, we park a stream that we've given up on: its connection stays open, but we ignore it.
+// A proxy that keeps cutting streams would send a waiter to the back again and again, so the client
+// stops asking for good once a broken stream has cost it a place.
 
 import type { ClientRequest } from "node:http";
 import type { StreamEvent } from "../base/raw.js";
 import { Backoff, clock, onAbort, pause } from "../base/time.js";
 import type { Session } from "../session/session.js";
-import { Request } from "../transport/request.js";
+import { AttemptFailed, Request } from "../transport/request.js";
+import type { Claim } from "./claim.js";
 import type { ClaimTable, Holdings, ListedClaim } from "./table.js";
 
 const LONG_HOLD_MS = 1000;
@@ -25,13 +28,28 @@ interface ClaimEvent extends ListedClaim {
     detail?: string;
 }
 
+/** What all of a client's session streams share. */
+export interface StreamPolicy {
+    /** Whether streams may have the `ON_CLOSE` header. */
+    withdrawsOnClose: boolean;
+}
+
+/** One of the stream's connections. */
+interface Connection {
+    readonly controller: AbortController;
+    /** Whether the connection was opened with the `ON_CLOSE` header. */
+    readonly hasHeader: boolean;
+    isParked?: boolean;
+    /** Whether the member sent us away, in which case it doesn't withdraw anything. */
+    isDismissed?: boolean;
+}
+
 export class SessionStream {
     /** Whether the current connection has delivered an event or a heartbeat. */
     isUp = false;
     readonly #backoff = new Backoff(1000);
     readonly #parked = new Set<ClientRequest>();
-    /** Closes the current connection, if it was opened without the `ON_CLOSE` header. */
-    #closePlain?: () => void;
+    #current?: Connection;
     #state: "unused" | "open" | "down" = "unused";
     #request?: Request;
     /** The reconnect delay, if one has started. */
@@ -40,6 +58,7 @@ export class SessionStream {
     constructor(
         private readonly session: Session,
         readonly table: ClaimTable,
+        private readonly policy: StreamPolicy,
     ) {
         session.on("tick", () => this.connectIfDue());
         session.on("keepalive", () => this.#scheduleReconnect());
@@ -53,14 +72,27 @@ export class SessionStream {
     }
 
     /**
-     * Once no claim is waiting, closes the parked connections. It also closes a connection without
-     * the header, so that the next one has it again.
+     * Once no claim is waiting, closes the parked connections. It also closes a connection that
+     * lacks the header because of them, so that the next one has it again.
      */
     onWaitEnded(): void {
-        if (!this.#parked.size && !this.#closePlain) return;
+        if (!this.policy.withdrawsOnClose) return;
+        const plain = this.#current?.hasHeader ? undefined : this.#current;
+        if (!this.#parked.size && !plain) return;
         if (this.table.hasClaim(({ isWaiting }) => isWaiting)) return;
         this.#closeParked();
-        this.#closePlain?.();
+        plain?.controller.abort();
+    }
+
+    /**
+     * Gives up on the header if a broken stream explains the loss. Call this before claiming again,
+     * since closing a connection that has the header would withdraw the new claim too.
+     */
+    onPlaceLost(claim: Claim): void {
+        if (!claim.mayBeWithdrawn) return;
+        this.policy.withdrawsOnClose = false;
+        this.#closeParked();
+        if (this.#current?.hasHeader) this.#current.controller.abort();
     }
 
     /**
@@ -92,23 +124,25 @@ export class SessionStream {
 
     async #follow(): Promise<void> {
         const { session } = this;
-        const request = this.#nextRequest();
-        const connection = new AbortController();
-        const close = () => connection.abort();
-        const unsubscribe = onAbort(session.signal, close);
-        if (session.signal.aborted) close();
-        if (!request.park) this.#closePlain = close;
-        await this.#read(request, connection.signal);
+        const controller = new AbortController();
+        const hasHeader =
+            this.policy.withdrawsOnClose && this.#parked.size < MAX_PARKED;
+        const connection: Connection = { controller, hasHeader };
+        const unsubscribe = onAbort(session.signal, () => controller.abort());
+        if (session.signal.aborted) controller.abort();
+        this.#current = connection;
+        await this.#read(connection);
         unsubscribe();
-        this.#closePlain = undefined;
-        const hasFailed = !connection.signal.aborted;
+        this.#current = undefined;
+        if (!connection.isParked) this.#onClosed(connection);
+        const hasFailed = !controller.signal.aborted;
         if (hasFailed) await pause(this.#backoff.next(), session.signal);
         this.#state = hasFailed ? "down" : "unused";
         this.#delay = undefined;
         if (session.isAlive()) this.connectIfDue();
     }
 
-    #nextRequest(): Request {
+    #requestFor(connection: Connection): Request {
         const { session } = this;
         this.#request ??= new Request("GET", `${session.path}/events`, {
             pollMs: Math.min(session.deadline.spanMs, LONGEST_SILENCE_MS),
@@ -117,22 +151,20 @@ export class SessionStream {
             onError: (error) => session.handleError(error),
         });
         const request = this.#request;
-        // A proxy that keeps cutting streams would send a waiter to the back again and again.
-        const couldStarve = this.table.hasClaim(
-            ({ isWaiting, hasLostPlace }) => isWaiting && hasLostPlace,
-        );
-        if (couldStarve || this.#parked.size >= MAX_PARKED) {
+        if (connection.hasHeader) {
+            request.headers[ON_CLOSE] = "withdraw-queued";
+            request.park = (outgoing) => this.#park(connection, outgoing);
+        } else {
             delete request.headers[ON_CLOSE];
             request.park = undefined;
-        } else {
-            request.headers[ON_CLOSE] = "withdraw-queued";
-            request.park = (connection) => this.#park(connection);
         }
         return request;
     }
 
-    async #read(request: Request, signal: AbortSignal): Promise<void> {
+    async #read(connection: Connection): Promise<void> {
         const { session } = this;
+        const { signal } = connection.controller;
+        const request = this.#requestFor(connection);
         const lines = session.context.transport.stream(request, signal);
         try {
             for await (const line of lines) {
@@ -141,21 +173,34 @@ export class SessionStream {
                 if (line && session.isAlive()) this.#handle(line);
             }
         } catch (error) {
+            connection.isDismissed =
+                error instanceof AttemptFailed &&
+                error.result === "unavailable";
             if (!signal.aborted) session.handleError(error);
         }
         this.isUp = false;
     }
 
-    #park(connection: ClientRequest): boolean {
-        if (!this.session.isAlive()) return false;
+    #park(connection: Connection, outgoing: ClientRequest): boolean {
+        if (!this.session.isAlive() || !this.policy.withdrawsOnClose)
+            return false;
         if (!this.table.hasClaim(({ isWaiting }) => isWaiting)) return false;
-        this.#parked.add(connection);
-        connection.once("close", () => this.#parked.delete(connection));
+        connection.isParked = true;
+        this.#parked.add(outgoing);
+        outgoing.once("close", () => {
+            if (this.#parked.delete(outgoing)) this.#onClosed(connection);
+        });
         return true;
     }
 
+    #onClosed({ hasHeader, isDismissed }: Connection): void {
+        if (!hasHeader || isDismissed) return;
+        for (const claim of this.table.claims.values())
+            claim.mayBeWithdrawn ||= claim.isWaiting;
+    }
+
     #closeParked(): void {
-        for (const connection of this.#parked) connection.destroy();
+        for (const outgoing of this.#parked) outgoing.destroy();
         this.#parked.clear();
     }
 
