@@ -11,6 +11,7 @@ import {
 } from "../base/time.js";
 import { Claims } from "../claims/claims.js";
 import { Holder } from "../session/holder.js";
+import { startLookout } from "../session/lookout.js";
 import { Sessions } from "../session/sessions.js";
 import { type Context, runningService } from "../transport/context.js";
 import type { Service } from "./service.js";
@@ -33,6 +34,7 @@ export class Core {
     constructor(readonly context: Context) {
         this.sessions = new Sessions(context);
         this.claims = new Claims(context, this.sessions);
+        if (this.sessions.directory) startLookout(this.sessions);
     }
 
     /** Runs a service in the background until it's stopped or the client closes. */

@@ -5,6 +5,7 @@ import {
     clock,
     Flag,
     GRACE_MS,
+    inBackground,
     pause,
     SHORTEST_CALL_MS,
     within,
@@ -12,12 +13,26 @@ import {
 import type { Context } from "../transport/context.js";
 import { Request } from "../transport/request.js";
 import type { Session } from "./session.js";
-import { type DeadSocket, findDead, listen, unlink } from "./sockets.js";
+import {
+    findDead,
+    listen,
+    listSockets,
+    refusesConnections,
+    type SessionSocket,
+    unlink,
+    Unsupported,
+} from "./sockets.js";
 
 const SCAN_INTERVAL_MS = 500;
+/** How soon a scan notices a new call that can't wait for it to finish. */
+const RECHECK_MS = 200;
 
 /** Gives each session a socket in the directory, and scans the directory for dead ones. */
 export class SessionDirectory {
+    /** Set once we know that the directory can't work here. */
+    isIgnored = false;
+    /** The sockets that the latest scan left alone because of their tags. */
+    #foreign = new Set<string>();
     /** The sockets whose sessions we aren't allowed to delete. */
     readonly #forbidden = new Set<string>();
     /** Resolves once every scan that has been requested so far is done. */
@@ -34,24 +49,26 @@ export class SessionDirectory {
     static of(context: Context): SessionDirectory | undefined {
         const { sessionDir } = context.options;
         if (!sessionDir) return undefined;
-        if (process.platform === "linux")
-            return new SessionDirectory(context, sessionDir);
+        const directory = new SessionDirectory(context, sessionDir);
+        if (process.platform === "linux") return directory;
         // BSD kernels also refuse connections when a live process's backlog is full.
-        context.diagnostics.warn(
-            `ignoring the session directory ${sessionDir}, which only works ` +
-                "on Linux; a crashed process keeps its locks until they expire",
-        );
+        directory.#ignore("it only works on Linux");
         return undefined;
     }
 
     /**
      * Creates the socket for a session that has just opened, and returns a function that removes
-     * it. If that fails, the session ends.
+     * it. If that fails, the session ends, unless sockets can't work here at all.
      */
     async register(session: Session): Promise<(() => void) | undefined> {
+        if (this.isIgnored) return undefined;
         try {
             return await listen(this.path, session.id, session.scope);
         } catch (cause) {
+            if (cause instanceof Unsupported) {
+                this.#ignore(cause.message);
+                return undefined;
+            }
             const message =
                 `failed to create a socket in the session directory ` +
                 `${this.path}: ${messageOf(cause)}`;
@@ -64,7 +81,19 @@ export class SessionDirectory {
     async scanBeforeUse(session: Session): Promise<void> {
         const done = new Flag();
         void this.#enqueueScan(session).then(() => done.set());
-        await done.wait({ deadline: session.neededBy() - GRACE_MS });
+        const spareMs = () => session.neededBy() - GRACE_MS - clock();
+        while (!done.isSet && spareMs() > 0)
+            await done.wait(inBackground(Math.min(spareMs(), RECHECK_MS)));
+    }
+
+    /** Returns whether there's a socket that looks dead and that no scan has given up on. */
+    async needsScan(): Promise<boolean> {
+        // The directory may not exist yet. Opening a session reports any other error.
+        for (const { path } of await listSockets(this.path).catch(() => [])) {
+            if (this.#foreign.has(path) || this.#forbidden.has(path)) continue;
+            if (await refusesConnections(path)) return true;
+        }
+        return false;
     }
 
     /** Scans in the background, as soon as the interval since the last scan has passed. */
@@ -80,6 +109,15 @@ export class SessionDirectory {
         });
     }
 
+    #ignore(reason: string): void {
+        if (this.isIgnored) return;
+        this.isIgnored = true;
+        this.context.diagnostics.warn(
+            `ignoring the session directory ${this.path} because ${reason}; ` +
+                "a crashed process keeps its locks until they expire",
+        );
+    }
+
     #enqueueScan(session: Session): Promise<void> {
         return (this.#scans = this.#scans
             .then(() => this.#scan(session))
@@ -88,9 +126,10 @@ export class SessionDirectory {
     }
 
     async #scan(session: Session): Promise<void> {
-        if (!session.isAlive()) return;
+        if (this.isIgnored || !session.isAlive()) return;
         this.#scannedAt = clock();
-        const dead = await findDead(this.path, session.scope);
+        const { dead, foreign } = await findDead(this.path, session.scope);
+        this.#foreign = new Set(foreign.map(({ path }) => path));
         await Promise.allSettled(
             dead
                 .filter(({ path }) => !this.#forbidden.has(path))
@@ -99,7 +138,7 @@ export class SessionDirectory {
     }
 
     async #close(
-        { path, sessionId }: DeadSocket,
+        { path, sessionId }: SessionSocket,
         signal: AbortSignal,
     ): Promise<void> {
         const { transport, diagnostics } = this.context;

@@ -22,7 +22,11 @@ import {
 } from "../base/time.js";
 import { formatDuration, parseDuration } from "../base/values.js";
 import type { Context } from "../transport/context.js";
-import { AttemptFailed, Request } from "../transport/request.js";
+import {
+    AttemptFailed,
+    Request,
+    type RequestParts,
+} from "../transport/request.js";
 import { Deadline } from "./deadline.js";
 import { Renewal } from "./renewal.js";
 import { retry, SessionEnded } from "./retry.js";
@@ -100,9 +104,12 @@ export class Session extends EventEmitter<SessionEvents> {
         super();
     }
 
-    /** Opens the session and starts sending keepalives. If opening fails, the session ends. */
+    /**
+     * Opens the session and starts sending keepalives. If opening fails, the session ends. Opening
+     * doesn't keep the process alive, but any call that's waiting for it does.
+     */
     async open(): Promise<void> {
-        const request = this.openRequest();
+        const request = this.openRequest({ isBackground: true });
         request.neededBy = () => this.neededBy();
         try {
             await this.#sendOpening(request);
@@ -227,10 +234,10 @@ export class Session extends EventEmitter<SessionEvents> {
         );
     }
 
-    openRequest(): Request {
+    openRequest(parts?: RequestParts): Request {
         const { name, ttlMs } = this.context.options;
         const body = { name, ttl: formatDuration(ttlMs) };
-        return new Request("PUT", this.path, { body });
+        return new Request("PUT", this.path, { ...parts, body });
     }
 
     handleError(error: unknown): void {
@@ -282,8 +289,8 @@ export class Session extends EventEmitter<SessionEvents> {
             request,
             FOREVER,
             () => {
-                // Give up once there are no callers left. Otherwise, retrying during an outage
-                // would keep the process alive forever.
+                // Give up once there are no callers left. Otherwise, we'd keep retrying for as
+                // long as an outage lasts.
                 this.#endIfUnused(GRACE_MS);
                 this.check();
             },
@@ -292,7 +299,9 @@ export class Session extends EventEmitter<SessionEvents> {
         if (response.status !== 201) {
             // An earlier attempt opened the session, so we don't know when its TTL began. A
             // keepalive gives the deadline a known starting point.
-            lastRenewal = new Request("POST", `${this.path}/keepalive`);
+            lastRenewal = new Request("POST", `${this.path}/keepalive`, {
+                isBackground: true,
+            });
             lastRenewal.isPaced = false;
             lastRenewal.isMeasured = false;
             await this.send(lastRenewal, FOREVER);

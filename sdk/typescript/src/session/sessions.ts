@@ -76,7 +76,7 @@ export class Sessions extends EventEmitter<{ created: [Session] }> {
      */
     async #deletePredecessors(session: Session): Promise<void> {
         for (const path of this.#undeleted.splice(0)) {
-            const request = new Request("DELETE", path);
+            const request = new Request("DELETE", path, { isBackground: true });
             request.isPaced = false;
             // If this fails, the old session will just expire.
             await this.context.transport

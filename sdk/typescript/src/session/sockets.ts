@@ -10,14 +10,21 @@ import { type BigIntStats, unlinkSync } from "node:fs";
 import { lstat, mkdir, readdir, readFile, rename } from "node:fs/promises";
 import { connect, createServer } from "node:net";
 import { join } from "node:path";
+import { messageOf } from "../base/caught.js";
 
+const BOOT_ID_FILE = "/proc/sys/kernel/random/boot_id";
 const SOCKET_NAME = /^([0-9a-f]{1,16})\.([0-9a-f]{16})$/;
 
-/** The socket that a dead process left behind. */
-export interface DeadSocket {
+/** A session's socket that belongs to our user. */
+export interface SessionSocket {
     path: string;
     sessionId: string;
+    tag: string;
+    stats: BigIntStats;
 }
+
+/** Sockets can't prove anything on this machine or file system. */
+export class Unsupported extends Error {}
 
 /** Listens on a session's socket, and returns a function that removes it. */
 export async function listen(
@@ -25,6 +32,7 @@ export async function listen(
     sessionId: string,
     scope: string,
 ): Promise<() => void> {
+    const bootId = await readBootId();
     await mkdir(directory, { recursive: true, mode: 0o700 });
     const server = createServer({ pauseOnConnect: true }, (probe) =>
         probe.destroy(),
@@ -37,8 +45,13 @@ export async function listen(
         // Node treats a backlog of 0 as its default.
         server.listen({ path: unnamed, exclusive: true, backlog: 1 });
         await once(server, "listening");
+        // This happens on some file systems, such as 9p.
+        if (await refusesConnections(unnamed))
+            throw new Unsupported(
+                "its file system refuses connections to live sockets",
+            );
         const stats = await lstat(unnamed, { bigint: true });
-        const tag = tagOf(await readBootId(), stats, scope);
+        const tag = tagOf(bootId, stats, scope);
         const path = join(directory, `${sessionId}.${tag}`);
         await rename(unnamed, path);
         return () => {
@@ -51,26 +64,37 @@ export async function listen(
     }
 }
 
-/** Returns the sockets in the given scope whose processes are provably dead. */
+/** Lists our user's sockets, whatever their tags. */
+export async function listSockets(directory: string): Promise<SessionSocket[]> {
+    const sockets: SessionSocket[] = [];
+    for (const name of await readdir(directory)) {
+        const [, sessionId, tag] = SOCKET_NAME.exec(name) ?? [];
+        if (!sessionId || !tag) continue;
+        const path = join(directory, name);
+        const stats = await lstat(path, { bigint: true }).catch(() => {});
+        if (stats?.isSocket() && Number(stats.uid) === process.geteuid?.())
+            sockets.push({ path, sessionId, tag, stats });
+    }
+    return sockets;
+}
+
+/**
+ * Returns the sockets in the given scope whose processes are provably dead, and the foreign ones,
+ * whose tags don't match.
+ */
 export async function findDead(
     directory: string,
     scope: string,
-): Promise<DeadSocket[]> {
+): Promise<{ dead: SessionSocket[]; foreign: SessionSocket[] }> {
     const bootId = await readBootId();
-    const dead: DeadSocket[] = [];
-    for (const name of await readdir(directory)) {
-        const [, sessionId, tag] = SOCKET_NAME.exec(name) ?? [];
-        if (!sessionId) continue;
-        const path = join(directory, name);
-        const stats = await lstat(path, { bigint: true }).catch(() => {});
-        const isOriginal =
-            stats?.isSocket() &&
-            Number(stats.uid) === process.geteuid?.() &&
-            tagOf(bootId, stats, scope) === tag;
-        if (isOriginal && (await refusesConnections(path)))
-            dead.push({ path, sessionId });
+    const dead: SessionSocket[] = [];
+    const foreign: SessionSocket[] = [];
+    for (const socket of await listSockets(directory)) {
+        if (tagOf(bootId, socket.stats, scope) !== socket.tag)
+            foreign.push(socket);
+        else if (await refusesConnections(socket.path)) dead.push(socket);
     }
-    return dead;
+    return { dead, foreign };
 }
 
 /** Removes a socket file. It's synchronous so that it finishes even if the process then exits. */
@@ -83,7 +107,15 @@ export function unlink(path: string): void {
 }
 
 async function readBootId(): Promise<string> {
-    return (await readFile("/proc/sys/kernel/random/boot_id", "utf8")).trim();
+    const text = await readFile(BOOT_ID_FILE, "utf8").catch((error) => {
+        throw new Unsupported(
+            `the boot ID is unreadable (${messageOf(error)})`,
+        );
+    });
+    // A container may mask the file with an empty one.
+    if (!text.trim())
+        throw new Unsupported(`the boot ID in ${BOOT_ID_FILE} is empty`);
+    return text.trim();
 }
 
 function tagOf(bootId: string, stats: BigIntStats, scope: string): string {
@@ -96,7 +128,7 @@ function tagOf(bootId: string, stats: BigIntStats, scope: string): string {
         .slice(0, 16);
 }
 
-async function refusesConnections(path: string): Promise<boolean> {
+export async function refusesConnections(path: string): Promise<boolean> {
     const probe = connect({ path });
     try {
         await once(probe, "connect");
