@@ -24,6 +24,7 @@ class Echo(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         body = f"{self.connection.getsockname()[0]} {self.headers['host']}".encode()
         self.send_response(200)
+        self.send_header("revision", "1")
         self.send_header("content-length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)

@@ -4,14 +4,18 @@ import json
 import logging
 import traceback
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
 
 import pytest
+from waiting import eventually
 
-from quorate_client import Quorate
+from quorate_client import Closed, Quorate
 
 SECRET = "hunter2"
+
+logins: list[str] = []
 
 
 class Echo(BaseHTTPRequestHandler):
@@ -20,10 +24,15 @@ class Echo(BaseHTTPRequestHandler):
 
     def do_POST(self) -> None:
         login = json.loads(self.rfile.read(int(self.headers["content-length"])))
-        self.respond({"token": login["password"].encode().hex()})
+        logins.append(login["name"])
+        if login["name"] == "behind-proxy":
+            self.respond({"status": "maintenance"})
+        else:
+            self.respond({"token": login["password"].encode().hex()})
 
     def respond(self, document: object) -> None:
         self.send_response(200)
+        self.send_header("revision", "1")
         self.end_headers()
         self.wfile.write(json.dumps(document).encode())
 
@@ -69,6 +78,16 @@ def test_malformed_token_is_rejected_without_appearing_in_error(
         q.request("GET", "me")
     trace = "".join(traceback.format_exception(caught.value))
     assert SECRET not in trace + repr(caught.value) + caplog.text
+
+
+def test_login_without_a_token_is_retried(url: str) -> None:
+    states: list[str] = []
+    q = Quorate(url, user="behind-proxy", password=SECRET, on_state=states.append)
+    with ThreadPoolExecutor() as pool, q:
+        call = pool.submit(q.request, "GET", "me")
+        eventually(lambda: logins.count("behind-proxy") > 1)
+    assert isinstance(call.exception(), Closed)
+    assert "connected" not in states
 
 
 def test_password_loses_only_trailing_line_breaks(url: str) -> None:

@@ -19,6 +19,7 @@ class ClosesAtTheSecondRequest(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         self.send_response(204)
+        self.send_header("revision", "1")
         self.end_headers()
 
 

@@ -33,6 +33,7 @@ def test_idle_connection_to_former_endpoint_expires(
         def do_GET(self) -> None:
             handlers.append(self)
             self.send_response(502 if len(handlers) == 1 else 204)
+            self.send_header("revision", "1")
             self.send_header("content-length", "0")
             self.end_headers()
 

@@ -5,16 +5,19 @@ The shared scenarios cover the other cases.
 
 import asyncio
 import gc
+import socket
 import subprocess
 import sys
 import tempfile
+import threading
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from waiting import TIMEOUT
+from waiting import TIMEOUT, eventually
 
 from quorate_client import AsyncQuorate, Quorate
+from quorate_client._core.sessions import directory as sockets
 from quorate_client._core.sessions.directory import is_refused
 from quorate_client.testing import Member
 
@@ -69,8 +72,93 @@ def test_socket_outlives_client_and_event_loop_while_lock_is_held(
 
     asyncio.run(main())
     gc.collect()
-    [socket] = directory.iterdir()
-    assert not is_refused(socket)
+    [path] = directory.iterdir()
+    assert not is_refused(path)
+
+
+@pytest.mark.parametrize("cause", ["boot ID", "refuses live sockets"])
+def test_unsupported_directory_falls_back_to_the_ttl(
+    cause: str,
+    directory: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    if cause == "boot ID":
+        monkeypatch.setattr(sockets, "BOOT_ID", directory / "missing")
+    else:
+        monkeypatch.setattr(socket.socket, "listen", lambda *_: None)
+    with Quorate(ttl=600) as q, q.lock("job"):
+        q.group("workers").join("a")  # This opens a second session.
+        assert not list(directory.iterdir())
+    [warning] = [each for each in caplog.messages if str(directory) in each]
+    assert cause in warning
+
+
+def leave_dead_holder(member: Member, directory: Path) -> Path:
+    """Hold the lock `job` for a dead process, and return its socket."""
+    with member.client() as q:
+        session = q.request("PUT", "sessions/dead", {"ttl": "1h"}).json()
+        q.request("PUT", f"locks/job/claims/dead.{'a' * 16}", {})
+    path = directory / "dead.new"
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind(str(path))
+    tag = sockets.tag_of(path.lstat(), sockets.boot_id(), session["scope"])
+    return path.rename(path.with_suffix(f".{tag}"))
+
+
+@pytest.mark.parametrize("first_use", ["block", "call"])
+def test_client_created_outside_event_loop_frees_dead_holders_lock(
+    first_use: str, quorate_member: Member, directory: Path
+) -> None:
+    path = leave_dead_holder(quorate_member, directory)
+    client = AsyncQuorate(ttl=600)
+
+    async def main() -> None:
+        await (client.__aenter__() if first_use == "block" else client.kv.get("x"))
+        await asyncio.to_thread(eventually, lambda: not path.exists())
+        await client.close()
+
+    asyncio.run(main())
+    with quorate_member.client() as q:
+        assert q.request("GET", "locks/job").json()["holder"] is None
+
+
+def test_idle_forked_child_frees_dead_holders_lock(
+    quorate_member: Member, directory: Path
+) -> None:
+    with start("idle_child.py") as parent:
+        assert parent.wait(TIMEOUT) == 0
+        path = leave_dead_holder(quorate_member, directory)
+        eventually(lambda: not path.exists())
+
+
+@pytest.mark.parametrize("end", ["closed", "dropped"])
+def test_idle_thread_ends_with_its_client(end: str, directory: Path) -> None:
+    before = set(threading.enumerate())
+    client = Quorate()
+    [thread] = set(threading.enumerate()) - before
+    if end == "closed":
+        client.close()
+    else:
+        del client
+
+    def has_ended() -> bool:
+        gc.collect()
+        return not thread.is_alive()
+
+    eventually(has_ended)
+
+
+def test_idle_task_ends_when_its_client_is_dropped(directory: Path) -> None:
+    async def main() -> None:
+        AsyncQuorate()
+        [task] = asyncio.all_tasks() - {asyncio.current_task()}
+        async with asyncio.timeout(TIMEOUT):
+            while not task.done():
+                gc.collect()
+                await asyncio.sleep(0.1)
+
+    asyncio.run(main())
 
 
 def test_empty_option_and_test_helper_ignore_the_variable(

@@ -21,6 +21,7 @@ class Deletes(BaseHTTPRequestHandler):
     def do_DELETE(self) -> None:
         connections.put(self.connection)
         self.send_response(204)
+        self.send_header("revision", "1")
         self.end_headers()
 
 

@@ -1,5 +1,6 @@
 """Provide the client for asyncio applications."""
 
+import asyncio
 import os
 import ssl
 from collections.abc import (
@@ -292,6 +293,7 @@ class AsyncQuorate(BaseClient):
 
     async def __aenter__(self) -> AsyncQuorate:
         self._channel.check_open()
+        self._context.lookout.start()
         self._is_entered = True
         try:
             while self._declared:
@@ -309,8 +311,13 @@ class AsyncQuorate(BaseClient):
         # aiohttp.
         from ._core.base.asyncio_runtime import AsyncioRuntime
 
-        return AsyncioRuntime(tls)
+        self._runtime = AsyncioRuntime(tls)
+        return self._runtime
 
     def _set_up(self) -> None:
+        if asyncio._get_running_loop():
+            self._context.lookout.start()
+        else:
+            self._runtime.on_loop = self._context.lookout.start
         self._declared: list[Schedule] = []
         self._is_entered = False

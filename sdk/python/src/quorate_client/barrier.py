@@ -1,7 +1,5 @@
 """Provide barriers, which let a set of parties wait for each other."""
 
-from typing import Any
-
 from ._core.base.endpoints import segment, with_query
 from ._core.base.retry import POLL_SECONDS, Wait
 from ._core.base.runtime import clock
@@ -89,7 +87,7 @@ class AsyncBarrier:
         """Record that `party` has arrived in round 1, without waiting for the
         others.
         """
-        await self._send(self._arrival(party, count, 1))
+        await self._channel.send(self._arrival(party, count, 1))
 
     async def wait(
         self, *, round: int | None = None, wait: float | None = None
@@ -108,7 +106,7 @@ class AsyncBarrier:
             raise TypeError("wait must be a number of seconds, not None")
         limit = Wait.of(self._channel.runtime, wait)
         arrival = self._arrival(party, count, round)
-        state = await self._send(arrival, limit.deadline)
+        state = (await self._channel.send(arrival, limit.deadline)).json()
         if state["open"]:
             return
         try:
@@ -120,10 +118,6 @@ class AsyncBarrier:
         """Permanently break all rounds that haven't opened, so their waiters fail."""
         body = fields(reason=reason, ttl=self._ttl)
         await self._channel.call("POST", f"{self._path}/abort", body)
-
-    async def _send(self, request: Request, deadline: float | None = None) -> Any:
-        """Return the barrier's state. Parsing it rejects a proxy's sign-in page."""
-        return (await self._channel.send(request, deadline)).json()
 
     def _arrival(self, party: str, count: int, round: int) -> Request:
         body = fields(count=count, round=round, ttl=self._ttl)
@@ -139,24 +133,36 @@ class AsyncBarrier:
         request doesn't wait.
         """
 
-        def next_poll() -> float:
-            return max(0, min(wait.until - clock(), POLL_SECONDS))
-
-        poll = next_poll() if revision else 0
+        until = wait.until if revision else 0
         while True:
-            seconds = format_duration(poll)
-            path = with_query(
-                self._path, round=round, wait=seconds, create_revision=revision
-            )
+            request = self._poll_request(round, until, revision)
             try:
-                await self._send(Request("GET", path, poll=poll), wait.deadline)
+                await self._channel.send(request, wait.deadline)
                 return
             except Problem as problem:
                 if problem.code != "wait-timeout":
                     raise
-                if not (poll := next_poll()):
+                if clock() >= wait.until:
                     raise WaitTimeout(problem.detail) from None
                 revision = revision or problem.document.get("create_revision")
+                until = wait.until
+
+    def _poll_request(
+        self, round: int | None, until: float, revision: int | None
+    ) -> Request:
+        """Build a long poll that ends by `until`, no matter when it's retried."""
+        request = Request("GET", self._path)
+
+        def update() -> None:
+            request.poll = max(0, min(until - clock(), POLL_SECONDS))
+            wait = format_duration(request.poll)
+            request.path = with_query(
+                self._path, round=round, wait=wait, create_revision=revision
+            )
+
+        update()
+        request.before_attempt = update
+        return request
 
 
 def _check_round(round: int) -> None:

@@ -10,7 +10,7 @@ from ._core.base.diagnostics import OnError, OnState
 from ._core.base.endpoints import parse_endpoints, relative_path
 from ._core.base.options import Options, clean_token
 from ._core.base.runtime import Runtime
-from ._core.base.values import check_seconds
+from ._core.base.values import capped, check_seconds
 from ._core.recipes.context import Context
 from ._core.sessions.directory import clean_session_dir
 from ._core.transport.channel import Channel
@@ -44,7 +44,7 @@ class BaseClient(ABC):
         on_state: OnState | None = None,
         on_error: OnError | None = None,
     ) -> None:
-        """Create a client, which won't connect until it's first used.
+        """Create a client, which won't connect until it's needed.
 
         All durations are in seconds.
 
@@ -80,8 +80,10 @@ class BaseClient(ABC):
             timeout: The time limit for calls that don't wait for other clients.
             session_dir: A private, local directory that your service's processes share.
                 If one of them crashes, another closes its sessions, which frees its
-                locks without waiting for the TTL. The absolute path can be up to 70
-                bytes long, and is ignored outside Linux. Defaults to
+                locks without waiting for the TTL. Even an idle client checks for this
+                every second. The absolute path can be up to 70 bytes long. The
+                directory is ignored with a warning outside Linux, or if the host can't
+                prove a process's death. Defaults to
                 `QUORATE_SESSION_DIR`, and an empty string means no directory. Calls
                 that need a session raise `OSError` if the directory is unusable. See
                 docs/recipes/crashes.md.
@@ -139,8 +141,8 @@ class BaseClient(ABC):
             user=user,
             password=password and password.rstrip("\r\n"),
             name=name or socket.gethostname(),
-            ttl=ttl,
-            timeout=timeout,
+            ttl=capped(ttl),
+            timeout=capped(timeout),
             session_dir=clean_session_dir(session_dir),
             on_state=on_state,
             on_error=on_error,
@@ -167,6 +169,7 @@ class BaseClient(ABC):
         wait: float,
     ) -> Response:
         check_seconds(wait=wait)
+        wait = capped(wait)
         method, path, headers = method.upper(), relative_path(path), dict(headers or {})
         is_safe = _is_repeatable(method, path, headers)
         kind: Kind = "repeatable" if is_safe else "unrepeatable"

@@ -394,3 +394,4 @@ class Quorate(BaseClient):
 
     def _set_up(self) -> None:
         fork.register(self._runtime, self._context)
+        self._runtime.locked(self._context.lookout.start)

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from ._core.base.endpoints import segment
-from ._core.base.retry import SHORTEST_CALL_SECONDS
+from ._core.base.retry import BRIEF_CALL_SECONDS
 from ._core.base.runtime import clock
 from ._core.base.thread_runtime import Blocking
 from ._core.base.values import as_text, value_of
@@ -110,7 +110,7 @@ class AsyncMembership:
 
     async def leave(self) -> None:
         """Leave the group, retrying in the background if the cluster is unavailable."""
-        await self._presence.stop(SHORTEST_CALL_SECONDS)
+        await self._presence.stop(BRIEF_CALL_SECONDS)
 
 
 class _Presence(Service):
@@ -138,7 +138,7 @@ class _Presence(Service):
 
     async def finish(self) -> None:
         self.use.detach()
-        deadline = clock() + SHORTEST_CALL_SECONDS
+        deadline = clock() + BRIEF_CALL_SECONDS
         await self.use.sessions.wait_for_deletion(self._session, deadline)
 
 

@@ -69,6 +69,8 @@ class AsyncioRuntime:
     def __init__(self, tls: ssl.SSLContext | None) -> None:
         self._tls = tls
         self.on_connected: OnConnected = lambda _: None
+        # Called once, when the client starts to use its event loop.
+        self.on_loop: Callable[[], None] | None = None
         self._pools: dict[tuple[Endpoint, Pool], aiohttp.ClientSession] = {}
         self._loop: asyncio.AbstractEventLoop | None = None
         self._pid = 0
@@ -158,6 +160,9 @@ class AsyncioRuntime:
         loop = asyncio.get_running_loop()
         if not self._loop:
             self._loop, self._pid = loop, os.getpid()
+            on_loop, self.on_loop = self.on_loop, None
+            if on_loop:
+                on_loop()
         if loop is not self._loop or self._pid != os.getpid():
             raise RuntimeError(
                 "an AsyncQuorate can't be shared; "

@@ -5,16 +5,22 @@ from math import inf
 from typing import NamedTuple
 
 from .runtime import Runtime, clock
-from .values import check_seconds
+from .values import capped, check_seconds
 
 POLL_SECONDS = 5.0
 """How long a poll lasts. It's short because a load balancer can hide a paused
 member.
 """
 
-SHORTEST_CALL_SECONDS = 3.0
-"""The minimum time for a call, even with `wait=0`. This lets it survive a Raft
-election.
+SHORTEST_CALL_SECONDS = 7.0
+"""The minimum time for a call with `wait`, even with `wait=0`. This leaves room for a
+second attempt after a frozen member.
+"""
+
+BRIEF_CALL_SECONDS = 3.0
+"""How long to wait for a request that we can go on without, such as a final report.
+
+This is enough to survive a Raft election.
 """
 
 GRACE_SECONDS = 1.0
@@ -42,7 +48,7 @@ class Wait(NamedTuple):
         if seconds is None:
             return cls(inf, inf)
         check_seconds(wait=seconds)
-        now = clock()
+        now, seconds = clock(), capped(seconds)
         return cls(
             now + seconds, now + max(seconds + GRACE_SECONDS, SHORTEST_CALL_SECONDS)
         )

@@ -24,6 +24,9 @@ OnConnected = Callable[[float], None]
 IDLE_CONNECTION_SECONDS = 50.0
 """Members and proxies may close connections that are idle for longer than this."""
 
+LONGEST_TIMER_SECONDS = 24 * 24 * 60 * 60.0
+"""Sockets and some platforms' locks reject timeouts of 2**31 milliseconds or more."""
+
 is_background = ContextVar("is_background", default=False)
 """True during the client's own background work, and False in application calls."""
 
@@ -218,7 +221,8 @@ class Event:
             waiter = self._runtime.waiter()
             self._waiters[waiter] = None
             try:
-                await waiter.wait(None if remaining == inf else remaining)
+                timeout = min(remaining, LONGEST_TIMER_SECONDS)
+                await waiter.wait(None if remaining == inf else timeout)
             finally:
                 del self._waiters[waiter]
         return True

@@ -18,10 +18,12 @@ from contextlib import suppress
 from contextvars import Context
 from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
 from typing import Any, cast
+from weakref import ref
 
 from .endpoints import Endpoint
 from .runtime import (
     IDLE_CONNECTION_SECONDS,
+    LONGEST_TIMER_SECONDS,
     Broken,
     Event,
     HandshakeClosed,
@@ -62,7 +64,7 @@ class ThreadRuntime:
         self.lock = threading.RLock()
         self.idle = defaultdict[tuple[Endpoint, bool], Pool](deque)
         self.exchanges: set[ThreadExchange] = set()
-        self.on_fork: Callable[[], None] = lambda: None
+        self.on_fork: ref[Callable[[], None]] | None = None
         self._local = threading.local()
         self._pid = os.getpid()
         self._locks_of_children: dict[int, threading.RLock] = {}
@@ -102,7 +104,8 @@ class ThreadRuntime:
                 self._close_idle()
                 while self.exchanges:
                     self.exchanges.pop().disown()
-                self.on_fork()
+                if reset := self.on_fork and self.on_fork():
+                    reset()
                 self._pid = pid
 
     def check_may_block(self) -> None:
@@ -298,7 +301,7 @@ class ThreadExchange:
         self.waits_forever = False
         self.may_be_sent = False
         self.was_repeated = False
-        self.timeout = timeout
+        self.timeout = min(timeout, LONGEST_TIMER_SECONDS)
         self._runtime = runtime
         self._endpoint = endpoint
         self._idle = idle
@@ -318,7 +321,8 @@ class ThreadExchange:
 
         def round_trip() -> HTTPResponse:
             if self.respond_by:
-                self.timeout = max(self.respond_by - clock(), 0.001)
+                remaining = max(self.respond_by - clock(), 0.001)
+                self.timeout = min(remaining, LONGEST_TIMER_SECONDS)
             timeout = None if self.waits_forever else self.timeout
             if connection.sock.gettimeout() != timeout:
                 connection.sock.settimeout(timeout)

@@ -7,6 +7,8 @@ from collections.abc import Mapping
 from math import ceil, inf
 from typing import Any
 
+LONGEST_SECONDS = 100 * 365 * 24 * 60 * 60
+
 
 def check_seconds(**durations: float | None) -> None:
     for name, seconds in durations.items():
@@ -16,6 +18,11 @@ def check_seconds(**durations: float | None) -> None:
             raise ValueError(f"{name} must be finite and non-negative, not {seconds}")
 
 
+def capped(seconds: float) -> float:
+    """Shorten a duration to a century, so that arithmetic on it can't overflow."""
+    return min(seconds, LONGEST_SECONDS)
+
+
 def check_counts(**counts: int | None) -> None:
     for name, count in counts.items():
         if count is not None and (not isinstance(count, int) or count < 1):
@@ -23,7 +30,7 @@ def check_counts(**counts: int | None) -> None:
 
 
 def format_duration(seconds: float | None) -> str | None:
-    return None if seconds is None else f"{ceil(seconds * 1000)}ms"
+    return None if seconds is None else f"{ceil(capped(seconds) * 1000)}ms"
 
 
 def parse_duration(duration: str | float) -> float:

@@ -197,16 +197,18 @@ class Claim(Use):
     async def _queue_until_granted(self, wait: Wait) -> None:
         while True:
             with suppress(SessionEnded):
-                if await self._wait_for_grant(await self.attach(wait.deadline), wait):
+                session = await self.attach(wait.deadline)
+                if await self._wait_for_grant(session, wait):
                     return
-                self.has_lost_place = True
+                if self.was_cut_off:
+                    await session.stream.on_place_lost()
             # The claim or its session was lost while we were waiting, so rejoin the
             # queue under a new ID.
             self.channel.check_may_wait()
             self._withdraw()
             self.key = secrets.token_hex(12)
             self.document = {}
-            self.is_queued = False
+            self.is_queued = self.was_cut_off = False
 
     async def _wait_for_grant(self, session: Session, wait: Wait) -> bool:
         """Wait for a grant under the current ID, returning False if the claim is
@@ -227,15 +229,18 @@ class Claim(Use):
                 if problem.code == "claim-lost":
                     return False
                 if problem.code == "lock-held":
-                    session.contention.set()
+                    session.needs_scan.set()
                     raise self._lock_held(problem.document) from None
                 await self._create_semaphore_or_raise(problem, wait.deadline)
                 continue
+            if self.was_cut_off and earlier_revision not in (0, self._revision):
+                # This PUT recreated a withdrawn claim.
+                await session.stream.on_place_lost()
+                if "token" not in self.document:
+                    return False  # Closing the streams may withdraw it again.
             if "token" in self.document:
                 break
-            session.contention.set()
-            if earlier_revision not in (0, self._revision):
-                self.has_lost_place = True  # This PUT recreated a withdrawn claim.
+            session.needs_scan.set()
             if is_last_try:
                 raise self._lock_held(self.document)
             if not self.is_queued:

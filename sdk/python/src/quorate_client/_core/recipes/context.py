@@ -2,11 +2,12 @@
 
 from collections.abc import Sequence
 
-from ..base.retry import SHORTEST_CALL_SECONDS
+from ..base.retry import BRIEF_CALL_SECONDS
 from ..base.runtime import Event, clock
-from ..base.values import check_seconds
+from ..base.values import capped, check_seconds
 from ..claims.claim import Gates, Target
 from ..claims.hold import Plan
+from ..sessions.lookout import Lookout
 from ..sessions.pool import SessionPool
 from ..transport.channel import Channel
 from .service import Service
@@ -18,6 +19,7 @@ class Context:
     def __init__(self, channel: Channel) -> None:
         self.channel = channel
         self.sessions = SessionPool(channel)
+        self.lookout = Lookout(self.sessions)
         self.gates: Gates = {}
         self.declared_limits: dict[str, int] = {}
         self.services: set[Service] = set()
@@ -36,8 +38,9 @@ class Context:
         exception.
         """
         check_seconds(drain=drain)
+        drain = capped(drain)
         if self.channel.is_draining:
-            await self._closed.wait(clock() + drain + SHORTEST_CALL_SECONDS)
+            await self._closed.wait(clock() + drain + BRIEF_CALL_SECONDS)
             return
         self.channel.is_draining = True
         self.channel.transport.failover.stop_failback()
@@ -57,6 +60,7 @@ class Context:
                 for holder in set(self.sessions.holders()).union(*functions):
                     holder.log_if_running()
             finally:
+                await self.lookout.stop()
                 await self.channel.transport.endpoints.cancel_lookups()
                 await self.channel.runtime.close()
                 self._closed.set()
@@ -70,6 +74,7 @@ class Context:
         self.gates.clear()
         self.sessions.reset_after_fork()
         self.channel.reset()
+        self.lookout = Lookout(self.sessions)
         return services
 
     async def _drain(self, deadline: float) -> None:
@@ -79,7 +84,7 @@ class Context:
         for holder in self.sessions.holders():
             holder.on_drain()
         self._wake_waiters()
-        results_due = clock() + SHORTEST_CALL_SECONDS
+        results_due = clock() + BRIEF_CALL_SECONDS
         try:
             for service in list(self.services):
                 await service.wind_down(results_due)

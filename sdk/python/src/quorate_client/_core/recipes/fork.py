@@ -2,12 +2,13 @@
 
 Every call checks the process ID to detect a fork, because servers such as uWSGI fork
 without running Python's hooks. The only reason we register a hook as well is so that
-the child can receive settings updates before it makes its first call.
+the child can receive settings updates and look for dead processes before it makes its
+first call.
 """
 
 import _thread
 import os
-from weakref import WeakSet
+from weakref import WeakSet, ref
 
 from ..base.thread_runtime import ThreadRuntime
 from .context import Context
@@ -18,16 +19,20 @@ runtimes = WeakSet[ThreadRuntime]()
 
 def register(runtime: ThreadRuntime, context: Context) -> None:
     def start_afresh() -> None:
-        if services := context.reset_after_fork():
+        services = context.reset_after_fork()
+        if services or context.channel.options.session_dir:
             # `Thread.start` would block. Under gevent, that would give the parent's
             # greenlets a chance to run in a child that's about to exec.
-            _thread.start_new_thread(runtime.locked, (resume, services))
+            _thread.start_new_thread(runtime.locked, (resume, context, services))
 
-    runtime.on_fork = start_afresh
+    # The lookout's thread refers to the runtime, and mustn't keep the client alive.
+    context.channel.on_fork = start_afresh
+    runtime.on_fork = ref(start_afresh)
     runtimes.add(runtime)
 
 
-def resume(services: list[Service]) -> None:
+def resume(context: Context, services: list[Service]) -> None:
+    context.lookout.start()
     for service in services:
         if not service.channel.is_draining:
             service.resume_after_fork()

@@ -2,7 +2,7 @@
 
 from ...errors import Unavailable
 from ..base.endpoints import segment
-from ..base.retry import SHORTEST_CALL_SECONDS
+from ..base.retry import BRIEF_CALL_SECONDS
 from ..base.runtime import clock
 from ..transport.request import Request, new_idempotency_key
 from .consumer import Consumer, Work
@@ -29,7 +29,7 @@ class Schedule(Consumer):
         If the cluster is unavailable, we start anyway and let `step` retry.
         """
         try:
-            await self._store(clock() + SHORTEST_CALL_SECONDS)
+            await self._store(clock() + BRIEF_CALL_SECONDS)
         except Unavailable as error:
             self.channel.hooks.report(self._request.path, error, self.on_error)
         self.start()

@@ -8,7 +8,7 @@ from ...errors import Closed, LockLost
 from ..base.diagnostics import OnError
 from ..base.retry import GRACE_SECONDS
 from ..base.runtime import Event, clock
-from ..base.values import check_seconds
+from ..base.values import capped, check_seconds
 from ..sessions.holder import Holder
 from ..sessions.lease import retry
 from ..transport.channel import Channel, handler_owner
@@ -85,7 +85,7 @@ class Service(ABC):
         if self not in self._running:
             return True
         self.stop_intake()
-        if await self.drain(clock() + drain):
+        if await self.drain(clock() + capped(drain)):
             return True
         if handler_owner.get() is not self:
             Holder.lose_all(self.holders, "the drain period expired")

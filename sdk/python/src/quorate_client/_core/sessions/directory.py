@@ -21,7 +21,7 @@ LONGEST_PATH_BYTES = 70
 """A socket's address has room for 107 bytes, including the socket's own name."""
 
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
-SOCKET_NAME = re.compile(r"([0-9a-f]{1,16})\.([0-9a-f]{16})")
+SOCKET_NAME = re.compile(r"[0-9a-f]{1,16}\.[0-9a-f]{16}")
 
 
 def clean_session_dir(directory: str | os.PathLike[str]) -> Path | None:
@@ -46,6 +46,10 @@ def clean_session_dir(directory: str | os.PathLike[str]) -> Path | None:
     return Path(path)
 
 
+class Unsupported(Exception):
+    """A socket can't prove a process's death on this host or file system."""
+
+
 class SessionSocket:
     """A session's listening socket.
 
@@ -58,12 +62,16 @@ class SessionSocket:
         self._pid = os.getpid()
         # Scans ignore this name, so nobody can find the socket before it's listening.
         unready = directory / f"{session_id}.new"
+        boot = boot_id()
         try:
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
             with socket.socket(socket.AF_UNIX) as listener:
                 listener.bind(str(unready))
                 listener.listen(0)
-                tag = tag_of(unready.lstat(), boot_id(), scope)
+                if is_refused(unready):
+                    unlink(unready)
+                    raise Unsupported("its file system refuses live sockets")
+                tag = tag_of(unready.lstat(), boot, scope)
                 self._path = unready.rename(directory / f"{session_id}.{tag}")
                 self._descriptor = listener.detach()
         except OSError as error:
@@ -78,18 +86,36 @@ class SessionSocket:
             os.close(self._descriptor)
 
 
-def dead_sockets(directory: Path, scope: str) -> dict[str, Path]:
-    """Return the sockets of processes that are provably dead, keyed by session ID."""
-    dead = {}
+def scan(directory: Path, scope: str) -> tuple[list[Path], set[Path]]:
+    """Return the sockets that prove a death, and the ones that have the wrong tag."""
+    dead, foreign = [], set()
     boot = boot_id()
+    for path, file in own_sockets(directory).items():
+        if path.suffix != f".{tag_of(file, boot, scope)}":
+            foreign.add(path)
+        elif is_refused(path):
+            dead.append(path)
+    return dead, foreign
+
+
+def any_refuses(directory: Path, ignored: set[Path]) -> bool:
+    """Return whether a scan might find a dead process."""
+    try:
+        return any(map(is_refused, own_sockets(directory).keys() - ignored))
+    except OSError:
+        return False  # Usually, no session has created the directory yet.
+
+
+def own_sockets(directory: Path) -> dict[Path, os.stat_result]:
+    """Return the session sockets that belong to this process's user."""
+    sockets = {}
     for path in directory.iterdir():
-        if name := SOCKET_NAME.fullmatch(path.name):
+        if SOCKET_NAME.fullmatch(path.name):
             with suppress(OSError):
                 file = path.lstat()
-                is_own = stat.S_ISSOCK(file.st_mode) and file.st_uid == os.geteuid()
-                if is_own and name[2] == tag_of(file, boot, scope) and is_refused(path):
-                    dead[name[1]] = path
-    return dead
+                if stat.S_ISSOCK(file.st_mode) and file.st_uid == os.geteuid():
+                    sockets[path] = file
+    return sockets
 
 
 def is_refused(path: Path) -> bool:
@@ -105,7 +131,13 @@ def tag_of(file: os.stat_result, boot: str, scope: str) -> str:
 
 
 def boot_id() -> str:
-    return BOOT_ID.read_text().strip()
+    try:
+        boot = BOOT_ID.read_text().strip()
+    except OSError as error:
+        raise Unsupported(f"the boot ID can't be read ({error})") from error
+    if not boot:
+        raise Unsupported(f"the boot ID in {BOOT_ID} is empty")
+    return boot
 
 
 def unlink(path: Path) -> None:

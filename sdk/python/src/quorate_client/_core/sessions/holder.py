@@ -16,6 +16,7 @@ from math import inf
 from ..base.cancellation import Scope
 from ..base.diagnostics import log
 from ..base.runtime import clock
+from ..base.values import capped
 from ..transport.channel import Channel
 from .lease import Lease
 
@@ -58,7 +59,7 @@ class Holder(ABC):
     def begin(self, lease: Lease, holders: set[Holder], limit: float | None) -> None:
         """Join the session's `holders`, which keep the session from being deleted."""
         self.lease = lease
-        self.hold_until = inf if limit is None else clock() + limit
+        self.hold_until = inf if limit is None else clock() + capped(limit)
         self.is_running = True
         self._holders = holders
         holders.add(self)

@@ -11,13 +11,13 @@ class Listener:
             have queued it before we hear back, so the stream must stay open.
         is_queued: Whether the entry is known to be queued, in which case the stream
             must reconnect without delay.
-        has_lost_place: Whether a member has dropped the entry from the queue during
-            this acquisition.
+        was_cut_off: Whether a stream was cut while the claim was waiting, in which
+            case a member may have withdrawn it.
     """
 
     is_waiting = False
     is_queued = False
-    has_lost_place = False
+    was_cut_off = False
 
     def on_granted(self, create_revision: int) -> None:
         """Handle a stream event saying that a claim with this entry's key was

@@ -13,11 +13,12 @@ from contextlib import suppress
 from math import inf
 
 from ...errors import QuorateError
-from ..base.retry import GRACE_SECONDS, SHORTEST_CALL_SECONDS
+from ..base.diagnostics import log
+from ..base.retry import BRIEF_CALL_SECONDS, GRACE_SECONDS
 from ..base.runtime import Task, clock, sleep
 from ..transport.channel import Channel
 from ..transport.request import Request
-from .directory import SessionSocket
+from .directory import SessionSocket, Unsupported
 from .holder import Holder
 from .lease import Lease
 from .scanner import Scanner
@@ -34,7 +35,7 @@ class SessionPool:
         self._undeleted: list[str] = []
         # The earliest time to open another session after a missed deadline.
         self._reopen_at = 0.0
-        self._scanner = Scanner(channel)
+        self.scanner = Scanner(channel)
 
     async def back_off(self, deadline: float = inf, *, dedicated: bool = False) -> None:
         """Back off before opening a session, for at most half of the remaining time.
@@ -48,7 +49,7 @@ class SessionPool:
             lambda: (
                 not self._reopen_at
                 or self.channel.is_draining
-                or (not dedicated and self._shared())
+                or (not dedicated and self.shared())
             ),
             min(self._reopen_at, (clock() + deadline) / 2),
         )
@@ -56,7 +57,7 @@ class SessionPool:
     def get(self, *, dedicated: bool) -> Session:
         """Return the shared session or a new one. The session may still be opening."""
         self.channel.check_open()
-        if not dedicated and (shared := self._shared()):
+        if not dedicated and (shared := self.shared()):
             return shared
         session = Session(self.channel, dedicated=dedicated)
         self.channel.changed.notify()
@@ -90,7 +91,7 @@ class SessionPool:
             session.lease.is_closing = bool(session.holders)
             session.end("the client was closed")
         await self.wait_for_holders(clock() + GRACE_SECONDS)
-        deadline = clock() + SHORTEST_CALL_SECONDS
+        deadline = clock() + BRIEF_CALL_SECONDS
         for session, task in tasks.items():
             is_held = any(h.is_running or h.is_winding_down for h in session.holders)
             if not is_held and not await task.done.wait(deadline):
@@ -105,9 +106,9 @@ class SessionPool:
         self._tasks = {}
         self._undeleted = []
         self._reopen_at = 0.0
-        self._scanner = Scanner(self.channel)
+        self.scanner = Scanner(self.channel)
 
-    def _shared(self) -> Session | None:
+    def shared(self) -> Session | None:
         for session in self._tasks:
             is_shared = not (session.is_dedicated or session.is_retiring)
             if is_shared and session.lease.is_alive():
@@ -147,10 +148,18 @@ class SessionPool:
 
     def _listen(self, session: Session) -> SessionSocket | None:
         """Create the session's socket, or fail the session if that isn't possible."""
-        directory = self.channel.options.session_dir
+        directory = self.scanner.directory
         if directory and not session.lease.ended.is_set:
             try:
                 return SessionSocket(directory, session.lease.id, session.scope)
+            except Unsupported as reason:
+                self.scanner.directory = None
+                log.warning(
+                    "ignoring session directory %s because %s; a crashed process's "
+                    "locks will stay held until its session expires",
+                    directory,
+                    reason,
+                )
             except OSError as error:
                 session.fail_opening(error)
         return None
@@ -162,10 +171,12 @@ class SessionPool:
         socket.close()
 
     async def _keep_alive_and_scan(self, session: Session) -> None:
-        directory = self.channel.options.session_dir
+        directory = self.scanner.directory
         scans = None
         if directory and not session.lease.ended.is_set:
-            scans = self.channel.runtime.spawn(self._scanner.run(session, directory))
+            scans = self.channel.runtime.spawn(self.scanner.run(session, directory))
+        else:
+            session.first_scan_done.set()
         try:
             await session.keep_alive()
         finally:

@@ -41,8 +41,8 @@ class Session:
         # Set once dead processes' sessions have been closed, if there could be any.
         self.first_scan_done = Event(channel.runtime)
         self.first_scan_done.is_set = not channel.options.session_dir
-        # Set when a claim finds its lock held, possibly by a dead process.
-        self.contention = Event(channel.runtime)
+        # Set when a lock may be held by a dead process.
+        self.needs_scan = Event(channel.runtime)
         self._channel = channel
         self._used_at = clock()
         self._opening_error: Exception | None = None

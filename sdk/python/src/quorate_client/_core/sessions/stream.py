@@ -10,8 +10,8 @@ the session's queued claims when the connection closes.
 from contextlib import aclosing
 from typing import Any
 
-from ..base.retry import Backoff
-from ..base.runtime import Event, Task, sleep
+from ..base.retry import GRACE_SECONDS, Backoff
+from ..base.runtime import Event, Task, clock, sleep
 from ..transport.parking import Parking
 from ..transport.request import Request
 from .lease import Lease
@@ -28,7 +28,7 @@ class SessionStream:
         self._ledger = ledger
         self._channel = lease.channel
         self._task: Task | None = None
-        self._parking = Parking(lambda: lease.is_alive() and bool(ledger.waiters()))
+        self._parking = Parking(self._should_park, self._on_cut)
         self._omits_on_close = False
         # Set by the first keepalive that's acknowledged after the stream breaks.
         self._renewed = Event(self._channel.runtime)
@@ -52,16 +52,37 @@ class SessionStream:
         if is_usual or self._ledger.waiters() or not self._lease.is_alive():
             return
         self._parking.close_all()
-        if self._omits_on_close:
+        if self._omits_on_close and not self._channel.has_lost_place:
             self._omits_on_close = False
             self.close()
             self.open()
+
+    async def on_place_lost(self) -> None:
+        """Stop using the header for good, and close the streams that still have it.
+
+        A proxy that keeps cutting streams could otherwise starve a waiter.
+        """
+        self._channel.has_lost_place = True
+        self._parking.close_all()
+        if not self._omits_on_close:
+            self._omits_on_close = True
+            self.close()
+            self.open()
+        await self._parking.wait_until_closed(clock() + GRACE_SECONDS)
 
     def close(self) -> None:
         self._parking.close_all()
         if self._task:
             self._task.cancel()
             self._task = None
+
+    def _should_park(self) -> bool:
+        is_waiting = self._lease.is_alive() and bool(self._ledger.waiters())
+        return is_waiting and not self._channel.has_lost_place
+
+    def _on_cut(self) -> None:
+        for waiter in self._ledger.waiters():
+            waiter.was_cut_off = True
 
     async def _follow(self) -> None:
         silence = min(2 * self._lease.deadline.interval, LONGEST_SILENCE_SECONDS)
@@ -86,13 +107,9 @@ class SessionStream:
             await self._wait_unless_urgent()
 
     def _choose_on_close(self, request: Request) -> None:
-        """Decide whether closing the next connection should withdraw queued claims.
-
-        A proxy that keeps cutting streams could starve a waiter, so we stop asking for
-        that once one has lost its place.
-        """
-        may_starve = any(waiter.has_lost_place for waiter in self._ledger.waiters())
-        self._omits_on_close = may_starve or not self._parking.has_room
+        """Decide whether closing the next connection should withdraw queued claims."""
+        has_room = self._parking.has_room
+        self._omits_on_close = self._channel.has_lost_place or not has_room
         if self._omits_on_close:
             request.headers.pop(ON_CLOSE, None)
             request.parking = None

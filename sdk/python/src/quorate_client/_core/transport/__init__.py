@@ -7,7 +7,8 @@
 5. `permits`: A semaphore.
 6. `request`: A request and the state of its attempts.
 7. `parking`: Keeps a stream's connection open after the client has moved on.
-8. `decision`: What to do after a failed attempt.
-9. `rotation`: Endpoints and name resolution.
-10. `pacing`: Delays and timeouts that adapt to load.
+8. `classification`: Whether a response or a stream's line counts as a success.
+9. `decision`: What to do after a failed attempt.
+10. `rotation`: Endpoints and name resolution.
+11. `pacing`: Delays and timeouts that adapt to load.
 """

@@ -1,6 +1,6 @@
 """Provides calls and event streams that stop when the client closes."""
 
-from collections.abc import AsyncGenerator, Mapping
+from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import aclosing, suppress
 from contextvars import ContextVar
 from typing import Any
@@ -32,6 +32,9 @@ class Channel:
         # Wakes the tasks that are backing off or waiting for holders, so that they
         # check again.
         self.changed = Event(runtime)
+        # Resets the whole client in a forked child. The runtime only has a weak
+        # reference to it.
+        self.on_fork: Callable[[], None] = lambda: None
         self.reset()
 
     def reset(self) -> None:
@@ -40,6 +43,8 @@ class Channel:
         """
         self.hooks = Hooks(self.runtime, self.options.on_state, self.options.on_error)
         self.transport = Transport(self.runtime, self.options, self.hooks)
+        # True once a stream that was cut has cost a waiter its place in a queue.
+        self.has_lost_place = False
 
     async def call(
         self,

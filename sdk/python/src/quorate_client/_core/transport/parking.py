@@ -8,16 +8,28 @@ from collections import deque
 from collections.abc import Callable, Mapping
 
 from ..base.runtime import Broken, Event, Exchange, Runtime, Task, clock
+from .classification import Failure, classify_line
 
 MOST_PARKED = 3
+TAIL_BYTES = 4096
+"""How much of a stream's end we keep, which is plenty for a `goaway` event."""
 
 
 class Parking:
-    """A session's parked streams. A stream is only parked while `is_needed` is true."""
+    """A session's parked streams. A stream is only parked while `is_needed` is true.
 
-    def __init__(self, is_needed: Callable[[], bool]) -> None:
+    `on_cut` is called when a stream ends without a `goaway`, whether or not it's
+    parked, and when one goes silent. The member may have seen either as a crash.
+    """
+
+    def __init__(
+        self, is_needed: Callable[[], bool], on_cut: Callable[[], None]
+    ) -> None:
         self.is_needed = is_needed
+        self.on_cut = on_cut
         self.readers: set[Task] = set()
+        # The readers of all the open connections, including the one that isn't parked.
+        self.connected: set[Task] = set()
 
     @property
     def has_room(self) -> bool:
@@ -26,6 +38,10 @@ class Parking:
     def close_all(self) -> None:
         while self.readers:
             self.readers.pop().cancel()
+
+    async def wait_until_closed(self, deadline: float) -> None:
+        for reader in list(self.connected):
+            await reader.done.wait(deadline)
 
 
 class ParkableExchange:
@@ -55,6 +71,7 @@ class ParkableExchange:
         self._reader: Task | None = None
         self._head: tuple[int, dict[str, str]] | None = None
         self._chunks = deque[bytes]()
+        self._tail = b""
         self._error: Exception = Broken(ConnectionAbortedError())
         self._has_ended = False
         self._is_aborted = False
@@ -75,6 +92,7 @@ class ParkableExchange:
             # The caller changes its headers for the next connection.
             reading = self._read_all(method, path, dict(headers), body)
             self._reader = self._runtime.spawn(reading)
+            self._parking.connected.add(self._reader)
         await self._wait_for(lambda: self._head)
         assert self._head
         return self._head
@@ -98,18 +116,27 @@ class ParkableExchange:
         if not self._reader:
             self._disconnect()
         elif not self._has_ended:
-            # A frozen member may not have responded yet, but it will once it resumes.
-            may_be_stream = self._head[0] == 200 if self._head else self.may_be_sent
-            if may_be_stream and self._parking.is_needed():
+            if self._may_be_stream() and self._parking.is_needed():
                 self._parking.readers.add(self._reader)
             else:
                 self._reader.cancel()
+
+    def _may_be_stream(self) -> bool:
+        # A frozen member may not have responded yet, but it will once it resumes.
+        return self._head[0] == 200 if self._head else self.may_be_sent
+
+    def _report_if_cut(self) -> None:
+        last = classify_line(self._tail.rstrip().rpartition(b"\n")[2])
+        is_goaway = isinstance(last, Failure) and last.result == "unavailable"
+        if self._may_be_stream() and not is_goaway:
+            self._parking.on_cut()
 
     async def _wait_for(self, is_ready: Callable[[], object]) -> None:
         if not await self._changed.wait_for(
             lambda: is_ready() or self._has_ended or self._is_aborted,
             clock() + self.timeout,
         ):
+            self._report_if_cut()
             raise Broken(TimeoutError("timed out"))
         if self._is_aborted:
             raise Broken(ConnectionAbortedError())
@@ -124,16 +151,20 @@ class ParkableExchange:
             self._changed.notify()
             if self._head[0] == 200:
                 while chunk := await self._inner.read_chunk():
+                    self._tail = (self._tail + chunk)[-TAIL_BYTES:]
                     self._deliver(chunk)
             else:
                 self._deliver(await self._inner.read())
             self._deliver(b"")
+            self._report_if_cut()
         except Exception as error:
             self._error = error
+            self._report_if_cut()
         finally:
             self._has_ended = True
             self._changed.notify()
             self._parking.readers -= {self._reader}
+            self._parking.connected -= {self._reader}
             self._disconnect()
 
     def _deliver(self, chunk: bytes) -> None:

@@ -57,6 +57,8 @@ class Request:
         # Returns the earliest deadline of any call that's waiting for this background
         # request.
         self.needed_by: Callable[[], float] = lambda: inf
+        # Runs before each attempt at a call, and may change the request.
+        self.before_attempt: Callable[[], None] = lambda: None
         # The endpoint that was current when the attempt started, and the endpoint to
         # use for the next attempt.
         self.detour: tuple[Endpoint, Endpoint] | None = None

@@ -1,10 +1,8 @@
 """Makes each attempt at a request, and retries the ones that fail."""
 
-import json
 import re
 import ssl
 from collections.abc import AsyncGenerator, Awaitable, Callable
-from contextlib import suppress
 from functools import partial
 from typing import NoReturn
 
@@ -16,7 +14,8 @@ from ..base.options import Options
 from ..base.retry import Backoff
 from ..base.runtime import Broken, Exchange, HandshakeClosed, Runtime, clock, sleep
 from ..base.values import parse_duration
-from .credentials import Credentials
+from .classification import Expected, Failure, classify, classify_line
+from .credentials import LOGIN_PATH, Credentials
 from .decision import Result, decide
 from .failover import Failover
 from .pacing import ATTEMPT_SECONDS, Pacing
@@ -26,7 +25,7 @@ from .request import AttemptFailed, Request
 
 # How each version of OpenSSL reports a plain HTTP response to its handshake.
 _NOT_TLS = re.compile("wrong version number|record layer failure|length too long")
-_GOAWAY = "the member asked the client to reconnect (goaway)"
+_UNDER_V1 = re.compile(r"(?!/)|/v1($|[/?])")
 
 PARALLEL_REQUESTS = 64
 SHEDDING_SECONDS = 0.5
@@ -111,8 +110,6 @@ class Transport:
             status, headers = await self._send(exchange, request, endpoint)
             body = b"" if status == 200 else await exchange.read()
             self._check_response(request, Response(status, headers, body))
-            if "ndjson" not in headers.get("content-type", ""):
-                raise ValueError(f"{request.path} is not an event stream")
             # If the stream goes silent later, the problem may be limited to this
             # connection, so we'll reconnect to the current endpoint.
             request.phase, request.detour = "open", None
@@ -122,10 +119,10 @@ class Transport:
             while chunk := await exchange.read_chunk():
                 *ends, rest = chunk.split(b"\n")
                 for end in ends:
-                    event = parse_line(line + end)
+                    event = classify_line(line + end)
                     line.clear()
-                    if event and event.event == "goaway":
-                        raise Problem(_GOAWAY, "goaway", 503)
+                    if isinstance(event, Failure):
+                        raise event
                     yield event
                 line += rest
         except Exception as error:
@@ -143,6 +140,7 @@ class Transport:
     ) -> Response:
         def attempt() -> Awaitable[Response]:
             check()
+            request.before_attempt()
             remaining = max(deadline - clock(), 0.001)
             return self.attempt(request, min(timeout + request.poll, remaining))
 
@@ -223,12 +221,11 @@ class Transport:
         return request.poll > 0 and exchange not in self.failover.waits
 
     def _check_response(self, request: Request, response: Response) -> None:
-        is_success = response.status < 300 or response.status == 304
-        problem = None if is_success else problem_of(response)
-        if request.is_measured and not request.poll and (not problem or problem.code):
+        failure = classify(expected_by(request), request.path, response)
+        if request.is_measured and not request.poll and (not failure or failure.code):
             self.pacing.on_response(clock() - request.sent_at)
-        if problem:
-            raise problem
+        if failure:
+            raise failure
         request.was_unauthorized = False
         self.failover.mark_connected()
 
@@ -237,8 +234,11 @@ class Transport:
     ) -> NoReturn:
         """Carry out the decision for a failed attempt at a call or a stream."""
         result: Result = "rejected"
-        if isinstance(error, Problem):
-            result = self._classify_problem(request, error)
+        if isinstance(error, Failure):
+            result, error = self._record_failure(request, error), error.error
+        elif isinstance(error, Problem) and error.status == 401:
+            # The login was rejected, and leaves its one retry to this request.
+            result = self._record_failure(request, Failure("unauthorized", error))
         elif isinstance(error, Broken) and exchange:
             result, error = self._classify_broken(request, exchange, error.error)
         request.was_unauthorized = isinstance(error, Problem) and error.status == 401
@@ -261,21 +261,14 @@ class Transport:
             failure.retry_after = parse_duration(error.document.get("retry_after", 0))
         raise failure from error
 
-    def _classify_problem(self, request: Request, problem: Problem) -> Result:
-        """Classify an error response. If it has no code, it came from a proxy."""
-        status = problem.status
-        is_temporary = status >= 500 or status in (408, 429)
-        is_unknown = "outcome" in problem.document
-        if is_unknown or problem.document.get("retryable", is_temporary):
-            if is_unknown or not problem.code:
-                request.mark_in_doubt()
-            if not problem.code:
-                return "broken"
-            return "unavailable" if status >= 500 else "throttled"
-        if problem.code:
+    def _record_failure(self, request: Request, failure: Failure) -> Result:
+        """Update the client's state after a response, and return the result."""
+        if failure.is_unknown:
+            request.mark_in_doubt()
+        if failure.code and failure.result in ("rejected", "unauthorized"):
             self.failover.mark_connected()
-        if status != 401:
-            return "rejected"
+        if failure.result != "unauthorized":
+            return failure.result
         self._credentials.discard_token_of(request)
         return "rejected" if request.was_unauthorized else "unauthorized"
 
@@ -319,22 +312,9 @@ class Transport:
         return False
 
 
-def problem_of(response: Response) -> Problem:
-    if response.headers.get("content-type", "").startswith("application/problem+json"):
-        with suppress(ValueError, KeyError, TypeError):
-            document = response.json()
-            return Problem(
-                document["detail"], document["code"], response.status, document
-            )
-    text = " ".join(response.body[:200].decode(errors="replace").split())
-    return Problem(f"status {response.status}: {text}", status=response.status)
-
-
-def parse_line(line: bytearray) -> StreamEvent | None:
-    if not line.strip():
-        return None
-    try:
-        event = json.loads(line.decode())
-        return StreamEvent(event["event"], event.get("data"), event.get("id"))
-    except (ValueError, KeyError, TypeError) as error:
-        raise Broken(OSError(f"invalid event: {error}")) from error
+def expected_by(request: Request) -> Expected:
+    if request.is_stream:
+        return "stream"
+    if request.path == LOGIN_PATH:
+        return "login"
+    return "call" if _UNDER_V1.match(request.path) else "other"

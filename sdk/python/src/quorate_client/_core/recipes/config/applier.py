@@ -13,7 +13,7 @@ from typing import Any
 from ....errors import Closed
 from ...base.diagnostics import log
 from ...base.runtime import Event, Runtime, clock
-from ...base.values import check_seconds
+from ...base.values import capped, check_seconds
 from ..context import Context
 from ..service import Service
 from .binding import bind, check_model
@@ -130,7 +130,7 @@ class Applier(Service):
 
     async def start_from(self, cached: Release) -> Exception | None:
         """Apply a cached release. A rejection is returned rather than reported."""
-        deadline = clock() + self._subscription.apply_timeout
+        deadline = clock() + capped(self._subscription.apply_timeout)
         if refusal := await self._apply(cached, deadline):
             return refusal
         log.warning("%s: starting with cached release %d", self.subject, cached.version)
@@ -177,7 +177,7 @@ class Applier(Service):
             # again.
             self._last = replace(self._last, version=0)
         elif self._running_version == self._last.version and not self._is_refused:
-            self._report_applied(clock() + self._subscription.apply_timeout)
+            self._report_applied(clock() + capped(self._subscription.apply_timeout))
         # A release that was pending at the time of the fork may have been withdrawn
         # since.
         self._newest = self._last
@@ -202,7 +202,7 @@ class Applier(Service):
                 log.warning(
                     "%s: member has no quorum; the release may be stale", self.subject
                 )
-            deadline = clock() + self._subscription.apply_timeout
+            deadline = clock() + capped(self._subscription.apply_timeout)
             self.reporter.expects_result = True
             refusal = await self._apply(release, deadline)
             if self.is_stopping:

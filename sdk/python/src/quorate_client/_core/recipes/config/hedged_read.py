@@ -9,7 +9,7 @@ from contextlib import contextmanager
 
 from ...base.diagnostics import traced
 from ...base.endpoints import Endpoint
-from ...base.retry import SHORTEST_CALL_SECONDS, Backoff
+from ...base.retry import BRIEF_CALL_SECONDS, Backoff
 from ...base.runtime import Task, clock, sleep
 from ...transport.channel import Channel
 from ...transport.pacing import ATTEMPT_SECONDS
@@ -33,7 +33,7 @@ class HedgedRead:
         self._path = path
         self._headers: dict[str, str] = {}
         self._began = clock()
-        self._brief_wait = min(SHORTEST_CALL_SECONDS, channel.options.timeout / 2)
+        self._brief_wait = min(BRIEF_CALL_SECONDS, channel.options.timeout / 2)
         self._deadline = channel.deadline()
         self._endpoints = channel.transport.endpoints
         self._best: Release | None = None

@@ -6,7 +6,7 @@ from typing import Any
 from ....errors import ConfigError, Problem
 from ...base.diagnostics import log
 from ...base.endpoints import segment
-from ...base.retry import SHORTEST_CALL_SECONDS
+from ...base.retry import BRIEF_CALL_SECONDS
 from ...base.runtime import clock
 from ...sessions.session import Session
 from ...sessions.use import Use
@@ -111,7 +111,7 @@ class Reporter(Service):
 
     async def flush(self, deadline: float = inf) -> None:
         """Wait briefly for a member to respond to the latest result."""
-        deadline = min(deadline, clock() + SHORTEST_CALL_SECONDS)
+        deadline = min(deadline, clock() + BRIEF_CALL_SECONDS)
         await self._use.changed.wait_for(lambda: self._settled is self.result, deadline)
 
     async def wind_down(self, deadline: float) -> None:
@@ -120,7 +120,7 @@ class Reporter(Service):
         A rollout counts a client as failed if it closes while its status is `applying`.
         """
         await self._use.changed.wait_for(lambda: not self.expects_result, deadline)
-        await self.flush(deadline + SHORTEST_CALL_SECONDS)
+        await self.flush(deadline + BRIEF_CALL_SECONDS)
 
     async def step(self) -> None:
         await self._use.changed.wait_for(lambda: self.result)
