@@ -21,7 +21,8 @@ var errGoaway = failure{error: errors.New("the member asked the client to reconn
 // expectation describes how a member's successful response to a request looks. A proxy may answer
 // anything with a 200, so the status alone proves nothing.
 type expectation struct {
-	hasRevision bool // true under /v1
+	path        string // for error messages
+	hasRevision bool   // true under /v1
 	isStream    bool
 	hasToken    bool // true for a login
 }
@@ -40,8 +41,7 @@ func classifyResponse(expected expectation, status int, header http.Header, body
 	case expected.hasToken && !hasToken(body):
 		return notFromMember(status, "an access token")
 	case expected.isStream && !hasType(header, streamType):
-		err := invalid("the path is not an event stream: its content type is %q", header.Get("Content-Type"))
-		return failure{error: err, result: rejected}
+		return failure{error: invalid("%s is not an event stream", expected.path), result: rejected}
 	default:
 		return nil
 	}

@@ -236,6 +236,7 @@ func (t *transport) open(ctx context.Context, route route, r *request, body []by
 // checkResponse classifies a response. The caller can still read the body afterward.
 func (t *transport) checkResponse(ctx context.Context, r *request, response *http.Response) (err error) {
 	expected := expectation{
+		path:        r.path,
 		hasRevision: strings.HasPrefix(absolutePath(t.namespace, r.path), "/v1/"),
 		isStream:    r.isStream,
 		hasToken:    r.path == loginPath,
