@@ -13,7 +13,7 @@ if has flock; then
 fi
 
 stamp=sdk/java/target/built
-sources=$(find sdk/java examples/java bench/sdk/java sdk/tests/{deadlines,decisions}.json \
+sources=$(find sdk/java examples/java bench/sdk/java sdk/tests/{deadlines,decisions,responses}.json \
     -name target -prune -o -type f -exec cksum {} + | sort)
 [ "$sources" != "$(cat "$stamp" 2>/dev/null)" ] || exit 0
 rm -f "$stamp"

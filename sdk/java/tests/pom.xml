@@ -105,6 +105,7 @@
         <includes>
           <include>deadlines.json</include>
           <include>decisions.json</include>
+          <include>responses.json</include>
         </includes>
       </testResource>
     </testResources>

@@ -37,6 +37,7 @@ final class Claim extends Hold {
   private boolean hasLoggedWait;
   private String resourcePath;
   private volatile boolean mayExist;
+  private volatile boolean wasStreamCut;
 
   /** Zero until a member responds. Once the claim is granted, this is also its fencing token. */
   private volatile long createRevision;
@@ -90,9 +91,16 @@ final class Claim extends Hold {
     return createRevision != 0 && isUndecided();
   }
 
-  /** After a failed acquisition, returns whether the claim was dropped from a live session. */
+  /** Records that the member may have mistaken the end of a stream for a crash. */
+  void onStreamCut() {
+    if (isUndecided()) {
+      wasStreamCut = true;
+    }
+  }
+
+  /** After a failed acquisition, returns whether a cut stream cost the claim its place. */
   boolean hasLostPlace() {
-    return createRevision != 0 && !isGranted() && session.isAlive();
+    return wasStreamCut && !isGranted() && session.isAlive();
   }
 
   /**

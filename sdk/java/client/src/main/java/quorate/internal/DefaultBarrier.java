@@ -56,16 +56,15 @@ record DefaultBarrier(Core core, Resource resource, Duration ttl) implements Bar
       request.acceptsWaitTimeout = true;
       Exchange response =
           core.transport.send(isProbe ? request.query("wait", "0s") : request.longPoll(call), call);
-      // Parse the body first, so that a proxy's sign-in page can't pass for an open barrier.
-      Json document = response.document();
-      if (response.status() == 200) {
+      if (response.verdict().isSuccess()) {
         return;
       }
+      Json problem = response.verdict().problem();
       if (!call.mayWait()) {
-        throw new WaitTimeoutException(document.text("detail") + timeoutSuffix);
+        throw new WaitTimeoutException(problem.text("detail") + timeoutSuffix);
       }
-      if (createRevision == null && document.has("create_revision")) {
-        createRevision = document.number("create_revision");
+      if (createRevision == null && problem.has("create_revision")) {
+        createRevision = problem.number("create_revision");
       }
     }
   }

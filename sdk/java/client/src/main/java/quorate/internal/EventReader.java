@@ -2,7 +2,6 @@ package quorate.internal;
 
 import java.io.IOException;
 import java.util.function.Consumer;
-import quorate.QuorateException;
 import quorate.internal.Decision.Action;
 import quorate.internal.Decision.Phase;
 import quorate.internal.Decision.Result;
@@ -33,7 +32,7 @@ final class EventReader implements AutoCloseable {
   Json next(long silenceMaxMs) {
     try {
       if (exchange == null) {
-        exchange = open(silenceMaxMs);
+        exchange = transport.attempt(request, call, silenceMaxMs);
         request.phase = Phase.OPEN;
       }
       return read();
@@ -70,18 +69,8 @@ final class EventReader implements AutoCloseable {
     }
   }
 
-  private Exchange open(long silenceMaxMs) throws Transport.AttemptException {
-    Exchange opened = transport.attempt(request, call, silenceMaxMs);
-    if (!opened.header("Content-Type").orElse("").startsWith(Exchange.STREAM_TYPE)) {
-      opened.close();
-      var error = new IllegalArgumentException(request.path + " is not an event stream");
-      throw transport.settle(request, opened.route, Result.REJECTED, error, 0);
-    }
-    return opened;
-  }
-
   private Json read() throws Transport.AttemptException {
-    String line;
+    StreamLine line;
     try {
       line = exchange.readLine();
       call.check();
@@ -92,16 +81,12 @@ final class EventReader implements AutoCloseable {
     if (line == null) {
       throw end(Result.CLOSED, "the stream ended");
     }
-    Json event;
-    try {
-      event = Json.parse(line);
-    } catch (QuorateException e) {
-      throw end(Result.BROKEN, "invalid event: " + e.getMessage());
-    }
-    if (event.text("event").equals("goaway")) {
-      throw end(Result.UNAVAILABLE, "the member asked the client to reconnect (goaway)");
-    }
-    return event;
+    return switch (line.kind()) {
+      case HEARTBEAT, EVENT -> line.event();
+      case UNAVAILABLE ->
+          throw end(Result.UNAVAILABLE, "the member asked the client to reconnect (goaway)");
+      case BROKEN -> throw end(Result.BROKEN, "the stream sent a line that isn't an event");
+    };
   }
 
   private Transport.AttemptException end(Result result, String reason) {

@@ -6,7 +6,6 @@ import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
 import java.io.UncheckedIOException;
-import java.io.Writer;
 import java.net.InetAddress;
 import java.net.SocketException;
 import java.net.SocketTimeoutException;
@@ -41,6 +40,7 @@ final class Exchange implements Response, AutoCloseable {
 
   private final Connections connections;
   private final Call call;
+  private final String path;
   private final HttpUriRequestBase message;
   private final HttpClientContext context = HttpClientContext.create();
 
@@ -54,10 +54,12 @@ final class Exchange implements Response, AutoCloseable {
   private volatile long deadline;
   private volatile Setup setup;
   private volatile boolean isMoved;
+  private volatile boolean hasGoaway;
   private long timeoutMs;
   private boolean wasClosedWhileIdle;
   private ClassicHttpResponse response;
-  private byte[] body;
+  private Verdict verdict;
+  private byte[] body = new byte[0];
   private BufferedReader lines;
   private boolean isAtEnd;
 
@@ -68,10 +70,8 @@ final class Exchange implements Response, AutoCloseable {
     this.route = route;
     parking = request.parking;
     relay = parking == null ? null : connections.newRelay();
-    message =
-        new HttpUriRequestBase(
-            request.method,
-            URI.create(route.endpoint().name.url + endpoints.resolve(request.path)));
+    path = endpoints.resolve(request.path);
+    message = new HttpUriRequestBase(request.method, URI.create(route.endpoint().name.url + path));
     request.headers.forEach(message::addHeader);
     if (!message.containsHeader("User-Agent")) {
       // The library's own value would be a third of a small request.
@@ -94,6 +94,9 @@ final class Exchange implements Response, AutoCloseable {
         RequestConfig.custom().setResponseTimeout(readTimeoutMs(), TimeUnit.MILLISECONDS).build());
     awaitAddress();
     connections.exchanges.add(this);
+    if (parking != null) {
+      parking.onOpening(this);
+    }
     try {
       boolean isStreaming = relay == null ? receive() : relay.await(this::receive, timeoutMs);
       if (isStreaming) {
@@ -111,13 +114,26 @@ final class Exchange implements Response, AutoCloseable {
       }
       throw e instanceof IOException failure ? failure : new IOException(e);
     }
+    verdict = Verdict.of(path, request.isStream(), this);
+  }
+
+  Verdict verdict() {
+    return verdict;
+  }
+
+  boolean isStreaming() {
+    return lines != null;
   }
 
   /** Reads the next complete line, or returns null at the end of the stream. */
-  String readLine() throws IOException {
+  StreamLine readLine() throws IOException {
     reader = Thread.currentThread();
-    String line = relay == null ? lines.readLine() : relay.await(lines::readLine, timeoutMs);
-    return isAtEnd ? null : line;
+    return relay == null ? receiveLine() : relay.await(this::receiveLine, timeoutMs);
+  }
+
+  /** Returns whether the member has announced that it's ending the stream. */
+  boolean hasGoaway() {
+    return hasGoaway;
   }
 
   void abortIfDue() {
@@ -200,8 +216,8 @@ final class Exchange implements Response, AutoCloseable {
 
   private void discardRest() {
     try {
-      if (lines != null) {
-        lines.transferTo(Writer.nullWriter());
+      while (isStreaming() && !isAtEnd) {
+        receiveLine();
       }
     } catch (IOException e) {
       throw new UncheckedIOException(e);
@@ -229,6 +245,18 @@ final class Exchange implements Response, AutoCloseable {
     }
     body = entity == null ? new byte[0] : EntityUtils.toByteArray(entity, Integer.MAX_VALUE);
     return false;
+  }
+
+  private StreamLine receiveLine() throws IOException {
+    String text = lines.readLine();
+    if (isAtEnd) {
+      return null;
+    }
+    StreamLine line = StreamLine.of(text);
+    if (line.kind() == StreamLine.Kind.UNAVAILABLE) {
+      hasGoaway = true;
+    }
+    return line;
   }
 
   /**

@@ -34,7 +34,7 @@ record Failback(Endpoints endpoints, Connections connections, Call call) impleme
     var probe = new Exchange(connections, endpoints, route, new Request("GET", "/readyz"), call);
     try {
       probe.execute(Transport.ATTEMPT_MS);
-      return probe.status() == 200;
+      return probe.verdict().isSuccess();
     } catch (IOException e) {
       return false;
     }

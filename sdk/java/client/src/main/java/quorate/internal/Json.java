@@ -78,6 +78,15 @@ final class Json {
     }
   }
 
+  /** Parses text that may not have come from a member. Anything but an object counts as empty. */
+  static Json parseOrEmpty(String text) {
+    try {
+      return parse(text);
+    } catch (QuorateException e) {
+      return new Json();
+    }
+  }
+
   static byte[] encode(Object value) {
     return tree(value).toString().getBytes(UTF_8);
   }
@@ -105,6 +114,13 @@ final class Json {
 
   boolean has(String field) {
     return find(field).isPresent();
+  }
+
+  /** Returns whether a field is a string that isn't empty. */
+  boolean hasText(String field) {
+    return object.get(field) instanceof JsonPrimitive value
+        && value.isString()
+        && !value.getAsString().isEmpty();
   }
 
   /** Returns a string field, or an empty string if it's absent. */
@@ -181,7 +197,9 @@ final class Json {
     if (duration.getNano() == 0) {
       return duration.getSeconds() + "s";
     }
-    return BigDecimal.valueOf(duration.toNanos(), 6).stripTrailingZeros().toPlainString() + "ms";
+    BigDecimal seconds =
+        BigDecimal.valueOf(duration.getSeconds()).add(BigDecimal.valueOf(duration.getNano(), 9));
+    return seconds.movePointRight(3).stripTrailingZeros().toPlainString() + "ms";
   }
 
   /** Parses a number, keeping all the digits of an integer that's too large for a long. */

@@ -10,7 +10,6 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.atomic.AtomicInteger;
 import java.util.stream.Stream;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
@@ -32,8 +31,7 @@ final class Locks {
   private final Core core;
   private final Gates gates = new Gates();
 
-  /** How many waiting acquisitions have lost their place in a queue. */
-  private final AtomicInteger displacedWaiters = new AtomicInteger();
+  private volatile boolean hasLostPlace;
 
   Locks(Core core) {
     this.core = core;
@@ -95,8 +93,9 @@ final class Locks {
     }
   }
 
-  boolean hasDisplacedWaiter() {
-    return displacedWaiters.get() > 0;
+  /** Returns whether a cut stream has ever cost this client its place in a queue. */
+  boolean hasLostPlace() {
+    return hasLostPlace;
   }
 
   Stream<Hold> holdsOf(Resource resource) {
@@ -118,7 +117,6 @@ final class Locks {
 
   /** Starts over with a new claim whenever one is lost before it's granted. */
   private Claim claimUntilGranted(Target target, LockOptions options, Call call) {
-    boolean isDisplaced = false;
     Claim claim = null;
     try {
       while (true) {
@@ -126,9 +124,11 @@ final class Locks {
         if (claim.acquire(options.meta(), call)) {
           return claim;
         }
-        if (!isDisplaced && claim.hasLostPlace()) {
-          isDisplaced = true;
-          displacedWaiters.incrementAndGet();
+        if (claim.hasLostPlace()) {
+          hasLostPlace = true;
+          // Do this before the release, whose round trip gives the member time to notice.
+          // Otherwise, it could withdraw our next claim as well.
+          claim.session.stream.stopWithdrawing();
         }
         claim.release();
       }
@@ -138,9 +138,6 @@ final class Locks {
       }
       throw e;
     } finally {
-      if (isDisplaced) {
-        displacedWaiters.decrementAndGet();
-      }
       if (claim != null) {
         // The next caller may start waiting right away, so we can't leave this to the next tick.
         claim.session.stream.closeUnneeded();

@@ -80,6 +80,9 @@ final class Request {
   /** Whether the previous attempt got a 401. */
   boolean wasUnauthorized;
 
+  /** The path without {@code wait}, or null unless this is a long poll with it in the query. */
+  private String pollPath;
+
   Request(String method, String path) {
     this.method = method;
     this.path = path;
@@ -182,7 +185,19 @@ final class Request {
 
   /** Makes this a long poll, with {@code wait} in the query string. */
   Request longPoll(Call call) {
+    pollPath = path;
     return query("wait", beginPoll(call));
+  }
+
+  /**
+   * Keeps a retried long poll from outlasting the call's wait. We leave a {@code wait} in the body
+   * alone, since it's covered by the idempotency key.
+   */
+  void shortenPoll(Call call) {
+    if (pollPath != null) {
+      path = pollPath;
+      longPoll(call);
+    }
   }
 
   /** Makes this a long poll, with {@code wait} in the body. */

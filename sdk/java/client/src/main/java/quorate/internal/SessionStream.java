@@ -28,7 +28,7 @@ final class SessionStream {
   private final Consumer<Throwable> reporter;
   private final Request request;
   private final EventReader reader;
-  private final ParkedStreams parked = new ParkedStreams(this::hasWaiters);
+  private final ParkedStreams parked = new ParkedStreams(this::hasWaiters, this::onCut);
   private final Backoff backoff = new Backoff(BACKOFF_MAX_MS);
   private final AtomicBoolean isStarted = new AtomicBoolean();
   private volatile boolean isConnected;
@@ -66,9 +66,18 @@ final class SessionStream {
    */
   void closeUnneeded() {
     parked.closeIfUnneeded();
-    if (!withdrawsOnClose && isConnected && !core.locks.hasDisplacedWaiter() && !hasWaiters()) {
+    if (!withdrawsOnClose && isConnected && !core.locks.hasLostPlace() && !hasWaiters()) {
       reader.hangUp();
     }
+  }
+
+  /** Closes every connection whose closing would withdraw the session's queued claims. */
+  void stopWithdrawing() {
+    parked.closeAll();
+  }
+
+  private void onCut() {
+    session.claims.values().forEach(Claim::onStreamCut);
   }
 
   /** A claim counts from its first request, since it may be queued before we get the response. */
@@ -79,7 +88,7 @@ final class SessionStream {
 
   private void follow() {
     // A proxy that keeps cutting streams mustn't send a waiter to the back of the queue forever.
-    withdrawsOnClose = !parked.isFull() && !core.locks.hasDisplacedWaiter();
+    withdrawsOnClose = !parked.isFull() && !core.locks.hasLostPlace();
     request.headers.remove(ON_CLOSE);
     request.header(ON_CLOSE, withdrawsOnClose ? "withdraw-queued" : null);
     request.parking = withdrawsOnClose ? parked : null;

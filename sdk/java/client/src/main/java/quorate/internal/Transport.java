@@ -1,7 +1,5 @@
 package quorate.internal;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
-
 import java.io.IOException;
 import java.net.SocketTimeoutException;
 import java.net.URI;
@@ -11,16 +9,13 @@ import java.util.concurrent.TimeUnit;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 import quorate.ConnectionState;
-import quorate.LockHeldException;
 import quorate.ProblemException;
 import quorate.UnavailableException;
 import quorate.internal.Decision.Action;
 import quorate.internal.Decision.Result;
 import quorate.internal.Decision.Routing;
 
-/**
- * Sends requests with retries and failover, and tells a member's responses apart from a proxy's.
- */
+/** Sends requests with retries and failover. */
 final class Transport {
   /** Indicates that an attempt failed, but a retry may succeed. */
   static final class AttemptException extends Exception {
@@ -156,52 +151,25 @@ final class Transport {
   }
 
   private Exchange requireSuccess(Exchange exchange) throws AttemptException {
-    Json document = !isSuccess(exchange) && isProblem(exchange) ? exchange.document() : new Json();
-    Json problem = document.has("code") ? document : new Json();
-    if (isSuccess(exchange)
-        || exchange.request.acceptsWaitTimeout && problem.text("code").equals("wait-timeout")) {
+    Request request = exchange.request;
+    Verdict verdict = exchange.verdict();
+    Json problem = verdict.problem();
+    if (verdict.isSuccess()
+        || request.acceptsWaitTimeout && problem.text("code").equals("wait-timeout")) {
       onMemberResponse();
-      exchange.request.wasUnauthorized = false;
+      request.wasUnauthorized = false;
       return exchange;
     }
-    Result result = resultOf(exchange.status(), problem);
-    if (result == Result.BROKEN || problem.has("outcome")) {
-      exchange.request.onUnknownOutcome();
-    } else if (problem.has("code") && !problem.isTrue("retryable")) {
+    if (exchange.isStreaming()) {
+      exchange.close();
+    }
+    if (verdict.isOutcomeUnknown()) {
+      request.onUnknownOutcome();
+    } else if (verdict.hasProblem() && !problem.isTrue("retryable")) {
       onMemberResponse();
     }
-    ProblemException cause = toException(exchange, problem);
-    throw settle(exchange.request, exchange.route, result, cause, problem.millis("retry_after"));
-  }
-
-  /** Classifies an error response. If it came from a proxy, the problem is empty. */
-  private static Result resultOf(int status, Json problem) {
-    if (!problem.has("code") && (status >= 500 || status == 408 || status == 429)) {
-      return Result.BROKEN;
-    }
-    if (problem.isTrue("retryable") || problem.has("outcome")) {
-      return status >= 500 ? Result.UNAVAILABLE : Result.THROTTLED;
-    }
-    return status == 401 ? Result.UNAUTHORIZED : Result.REJECTED;
-  }
-
-  private static ProblemException toException(Exchange exchange, Json problem) {
-    String detail = problem.text("detail");
-    return switch (problem.text("code")) {
-      case "" ->
-          new ProblemException(
-              exchange.status(), "", "%.200s".formatted(new String(exchange.body(), UTF_8)));
-      case "lock-held" -> new LockHeldException(detail, problem.object("holder").text("name"));
-      case String code -> new ProblemException(exchange.status(), code, detail);
-    };
-  }
-
-  private static boolean isSuccess(Exchange exchange) {
-    return exchange.status() / 100 == 2 || exchange.status() == 304;
-  }
-
-  private static boolean isProblem(Exchange exchange) {
-    return exchange.header("Content-Type").orElse("").startsWith("application/problem+json");
+    throw settle(
+        request, exchange.route, verdict.failure(), verdict.error(), problem.millis("retry_after"));
   }
 
   UnavailableException unavailable(Object activity, boolean isOutcomeUnknown) {
@@ -224,6 +192,7 @@ final class Transport {
           timeoutMs = Math.min(2 * timeoutMs, ATTEMPT_MAX_MS);
         }
         awaitRetry(request, call, Math.max(e.retryAfterMs, backoff.nextMs()));
+        request.shortenPoll(call);
       }
     }
     throw unavailable(request, request.mayHaveWritten());
@@ -287,7 +256,8 @@ final class Transport {
     try {
       long sentAt = Clock.now();
       exchange.execute(timeoutMs);
-      if (request.isMeasured() && (isSuccess(exchange) || isProblem(exchange))) {
+      Verdict verdict = exchange.verdict();
+      if (request.isMeasured() && (verdict.isSuccess() || verdict.hasProblem())) {
         reconnects.onResponse(Clock.now() - sentAt);
       }
       return exchange;

@@ -197,6 +197,7 @@ class TransportTest {
         "/",
         exchange -> {
           byte[] host = exchange.getRequestHeaders().getFirst("Host").getBytes(UTF_8);
+          exchange.getResponseHeaders().set("Revision", "1");
           exchange.sendResponseHeaders(200, host.length);
           exchange.getResponseBody().write(host);
           exchange.close();

@@ -180,6 +180,7 @@ class CredentialsTest extends MemberFixture {
               body.isEmpty()
                   ? exchange.getRequestHeaders().getFirst("Authorization")
                   : JsonParser.parseString(body).getAsJsonObject().get("password").getAsString());
+          exchange.getResponseHeaders().set("Revision", "1");
           exchange.sendResponseHeaders(200, 0);
           exchange.getResponseBody().write("{\"token\": \"issued\"}".getBytes(UTF_8));
           exchange.close();

@@ -80,6 +80,7 @@ class WritesTest {
       throw new IOException("this closes the connection");
     }
     try (exchange) {
+      exchange.getResponseHeaders().set("Revision", "1");
       exchange.sendResponseHeaders(200, 0);
       exchange.getResponseBody().write("{\"token\": 1}".getBytes(UTF_8));
     }
