@@ -25,7 +25,7 @@ import java.util.concurrent.locks.Lock;
  * holds, it can compete for the lock again.
  *
  * <p>During an outage, {@code lock} and {@code lockInterruptibly} keep waiting, while {@code
- * tryLock} throws {@link UnavailableException} after retrying for at least 3 seconds. Once the
+ * tryLock} throws {@link UnavailableException} after retrying for at least 7 seconds. Once the
  * client starts closing, new acquisitions throw {@link ClosedException}, and current holders lose
  * the lock if they outlast the drain.
  *

@@ -13,7 +13,7 @@ final class Arguments {
   }
 
   static Duration positive(Duration duration, String name) {
-    require(duration.toMillis() > 0, name + " must be positive");
+    require(Clock.millis(duration) > 0, name + " must be positive");
     return duration;
   }
 }

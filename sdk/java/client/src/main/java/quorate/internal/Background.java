@@ -60,7 +60,7 @@ final class Background implements Executor {
   /** Runs a task after a delay, unless {@code done} completes first. */
   void after(Duration delay, CompletableFuture<?> done, Runnable task) {
     Future<?> timeout =
-        timer.schedule(() -> execute(task), delay.toMillis(), TimeUnit.MILLISECONDS);
+        timer.schedule(() -> execute(task), Clock.millis(delay), TimeUnit.MILLISECONDS);
     done.thenRun(() -> timeout.cancel(false));
   }
 

@@ -24,6 +24,9 @@ record Call(long waitEnd, long deadline, Signal stop) {
   /** Extra time after the wait ends, so that the member's last response can arrive. */
   private static final long WAIT_MARGIN_MS = 1000;
 
+  /** Leaves time for a second attempt after the first one times out at a frozen member. */
+  private static final long WAITING_TIMEOUT_MIN_MS = 7000;
+
   static Call within(long timeoutMs, Signal stop) {
     long deadline = Clock.now() + timeoutMs;
     return new Call(deadline, deadline, stop);
@@ -36,7 +39,7 @@ record Call(long waitEnd, long deadline, Signal stop) {
   static Call waiting(Duration maxWait, Signal stop) {
     long waitEnd = Clock.after(maxWait);
     return new Call(
-        waitEnd, Math.max(waitEnd + WAIT_MARGIN_MS, Clock.now() + TIMEOUT_MIN_MS), stop);
+        waitEnd, Math.max(waitEnd + WAIT_MARGIN_MS, Clock.now() + WAITING_TIMEOUT_MIN_MS), stop);
   }
 
   /** Restores the interrupt flag and returns the exception to throw. */

@@ -75,7 +75,7 @@ class DefaultHeld implements Held {
    * Checks the time limit directly, since the timer fires late after a pause or a system suspend.
    */
   private void loseIfOverdue() {
-    if (holdAtMost != null && Moment.now().millisSince(since) >= holdAtMost.toMillis()) {
+    if (holdAtMost != null && Moment.now().millisSince(since) >= Clock.millis(holdAtMost)) {
       claim.lose(OVERDUE);
     }
   }

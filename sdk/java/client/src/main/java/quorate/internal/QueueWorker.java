@@ -73,7 +73,7 @@ final class QueueWorker {
     startExtras();
     // Give the poll a deadline so that the worker reports outages.
     Call call =
-        Call.within(Request.POLL_MAX_MS + core.options.timeout().toMillis(), worker.stopping);
+        Call.within(Request.POLL_MAX_MS + Clock.millis(core.options.timeout()), worker.stopping);
     return take(session, newTake().longPoll(call, body(session)), call);
   }
 

@@ -22,7 +22,7 @@ final class ReleaseHealth extends HealthMonitor {
     super(
         context.core().background,
         context.options().health(),
-        Math.min(TOLERANCE_MS, context.options().applyTimeout().toMillis()),
+        Math.min(TOLERANCE_MS, Clock.millis(context.options().applyTimeout())),
         stop);
     this.context = context;
     this.version = version;

@@ -78,7 +78,7 @@ public final class QuorateLockProvider implements ExtensibleLockProvider {
    * we keep retrying for as long as the lock could last.
    */
   private void withdraw(String sessionPath, Duration ttl, CompletableFuture<Void> finished) {
-    finished.completeOnTimeout(null, ttl.toMillis(), MILLISECONDS);
+    finished.completeOnTimeout(null, MILLISECONDS.convert(ttl), MILLISECONDS);
     do {
       try {
         send("DELETE", sessionPath, null);
@@ -132,7 +132,7 @@ public final class QuorateLockProvider implements ExtensibleLockProvider {
   }
 
   private static String ttl(Duration duration) {
-    return Math.max(duration.toMillis(), 1) + "ms";
+    return Math.max(MILLISECONDS.convert(duration), 1) + "ms";
   }
 
   private final class Lock extends AbstractSimpleLock {
