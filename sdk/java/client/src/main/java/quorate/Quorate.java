@@ -24,7 +24,7 @@ import quorate.internal.DefaultBuilder;
  * }</pre>
  *
  * <p>A call retries across all endpoints until its deadline. If the call has a maximum wait, the
- * deadline is that wait plus 1 second, but never less than 3 seconds. Otherwise, it's the client's
+ * deadline is that wait plus 1 second, but never less than 7 seconds. Otherwise, it's the client's
  * {@linkplain Builder#timeout timeout}. A call that waits indefinitely also waits out any outage. A
  * {@linkplain KeyValueStore write to a key} is only retried if the earlier attempts can't have
  * taken effect.
@@ -394,7 +394,7 @@ public interface Quorate extends AutoCloseable {
     Builder name(String name);
 
     /**
-     * Sets how long a session lasts after its last keepalive. Defaults to 30 seconds.
+     * Sets how long a session lasts after its last keepalive, up to a year. Defaults to 30 seconds.
      *
      * <p>A process that crashes keeps its locks for up to this long, unless you set {@link
      * #sessionDir}. A running holder loses its locks once two thirds of the TTL have passed since
@@ -408,14 +408,15 @@ public interface Quorate extends AutoCloseable {
 
     /**
      * Sets a private, local directory that this service's processes share. If one of them crashes,
-     * its replacement or a waiting sibling releases its locks without waiting for the TTL. Defaults
-     * to {@code QUORATE_SESSION_DIR}. Pass null or an empty path to use no directory.
+     * its replacement or a sibling releases its locks without waiting for the TTL. Defaults to
+     * {@code QUORATE_SESSION_DIR}. Pass null or an empty path to use no directory.
      *
      * <p>Subprocesses and in-flight writes can outlive a crash, so use this with fenced work. See
      * {@code docs/recipes/crashes.md}.
      *
      * <p>The client creates the directory if it's missing. Its absolute path can be at most 70
-     * bytes long. Outside Linux, the client logs a warning and ignores the directory.
+     * bytes long. Outside Linux, or if the boot ID is unreadable or the file system doesn't support
+     * Unix socket connections, the client logs a warning and ignores the directory.
      */
     Builder sessionDir(Path directory);
 
@@ -429,7 +430,8 @@ public interface Quorate extends AutoCloseable {
     Builder onError(Consumer<Throwable> listener);
 
     /**
-     * Builds the client, which doesn't connect until it's first used.
+     * Builds the client, which doesn't connect until it's first used or finds a crashed process in
+     * its {@linkplain #sessionDir session directory}.
      *
      * @throws IllegalArgumentException if an endpoint, the CA file, or the session directory is
      *     invalid, or if the client would use a {@code QUORATE_TOKEN} that's empty or malformed

@@ -56,17 +56,21 @@ final class Core {
       Endpoints endpoints,
       SSLContext tls,
       Credentials credentials,
+      Kernel kernel,
       Background background) {
     this.options = options;
     this.background = background;
     sessionDirectory =
-        options.sessionDir == null ? null : new SessionDirectory(this, options.sessionDir);
+        options.sessionDir == null ? null : new SessionDirectory(this, kernel, options.sessionDir);
     var connections = new Connections(tls, background, disconnected);
     transport = new Transport(endpoints, connections, credentials, background);
     if (endpoints.isInOrder) {
       var failback = new Failback(endpoints, connections, Call.until(closing));
       background.execute(
           () -> background.repeat(closing, background.reporter("Failback"), failback));
+    }
+    if (sessionDirectory != null) {
+      DeathWatch.start(this);
     }
   }
 
@@ -76,7 +80,7 @@ final class Core {
   }
 
   Call call(Signal stop) {
-    return Call.within(options.timeout.toMillis(), stop);
+    return Call.within(Clock.millis(options.timeout), stop);
   }
 
   /**

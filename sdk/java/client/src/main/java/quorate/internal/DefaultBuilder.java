@@ -18,6 +18,9 @@ import quorate.Quorate;
  * Quorate#builder()}.
  */
 public final class DefaultBuilder implements Quorate.Builder {
+  /** The longest TTL that members accept. */
+  private static final Duration TTL_MAX = Duration.ofDays(365);
+
   private final Map<String, String> environment;
   private String endpoints;
   private boolean endpointsInOrder;
@@ -93,7 +96,7 @@ public final class DefaultBuilder implements Quorate.Builder {
 
   @Override
   public Quorate.Builder ttl(Duration ttl) {
-    this.ttl = Arguments.positive(ttl, "ttl");
+    this.ttl = Arguments.positive(ttl, "ttl").compareTo(TTL_MAX) > 0 ? TTL_MAX : ttl;
     return this;
   }
 
@@ -123,6 +126,10 @@ public final class DefaultBuilder implements Quorate.Builder {
 
   @Override
   public Quorate build() {
+    return build(new Kernel());
+  }
+
+  Quorate build(Kernel kernel) {
     var options =
         new Core.Options(
             Objects.requireNonNullElseGet(name, this::hostName),
@@ -146,6 +153,7 @@ public final class DefaultBuilder implements Quorate.Builder {
                 background),
             tls(),
             credentials,
+            kernel,
             background));
   }
 

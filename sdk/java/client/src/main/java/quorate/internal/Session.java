@@ -96,7 +96,7 @@ final class Session {
   /** Null until the session is open. */
   private volatile Lifetime lifetime;
 
-  /** Null until the session is open, and always if there's no session directory. */
+  /** Null until the session is open, and always if there's no usable session directory. */
   private volatile SessionSocket socket;
 
   /** The scan of the session directory that follows the session's opening. */
@@ -195,7 +195,7 @@ final class Session {
     return claims.values().stream().anyMatch(Claim::isQueued);
   }
 
-  /** Asks for a scan of the session directory, because a member said that a lock is held. */
+  /** Asks for a scan of the session directory, because a lock is held or a socket looks dead. */
   void suspectDeadHolder() {
     isScanWanted = true;
   }
@@ -290,7 +290,7 @@ final class Session {
       core.transport.endpoints.beginKeepalives();
       ended.listen(core.transport.endpoints::endKeepalives);
       if (core.sessionDirectory != null) {
-        listen(session.text("scope"));
+        core.sessionDirectory.listen(id, session.text("scope")).ifPresent(this::adopt);
       }
       deletePredecessors(call);
       opened.complete(null);
@@ -302,8 +302,7 @@ final class Session {
     }
   }
 
-  private void listen(String scope) {
-    SessionSocket own = SessionSocket.listen(core.sessionDirectory.path, id, scope);
+  private void adopt(SessionSocket own) {
     vacated.listen(own::close);
     firstScan = core.sessionDirectory.startScan(own, ended);
     socket = own;

@@ -3,12 +3,16 @@ package quorate.internal;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.io.IOException;
+import java.nio.file.DirectoryIteratorException;
 import java.nio.file.DirectoryStream;
 import java.nio.file.Files;
 import java.nio.file.Path;
-import java.util.HashSet;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
@@ -25,18 +29,23 @@ final class SessionDirectory {
   private static final long SCAN_INTERVAL_MS = 500;
   private static final Logger LOG = LoggerFactory.getLogger(SessionDirectory.class);
 
-  final Path path;
-
   private final Core core;
+  private final Kernel kernel;
+  private final Path path;
 
   /** The sockets whose sessions this client isn't allowed to delete. */
-  private final Set<Path> forbidden = new HashSet<>();
+  private final Set<Path> forbidden = ConcurrentHashMap.newKeySet();
+
+  /** The sockets that a scan found to be from another boot, cluster, or namespace. */
+  private final Set<Path> foreign = ConcurrentHashMap.newKeySet();
 
   private final AtomicInteger unfinishedScans = new AtomicInteger();
   private volatile long nextScanAt;
+  private volatile boolean isIgnored;
 
-  SessionDirectory(Core core, Path path) {
+  SessionDirectory(Core core, Kernel kernel, Path path) {
     this.core = core;
+    this.kernel = kernel;
     this.path = path;
   }
 
@@ -60,9 +69,50 @@ final class SessionDirectory {
     return path;
   }
 
+  /** Creates a session's socket, or returns empty if we have to rely on the TTL instead. */
+  Optional<SessionSocket> listen(String id, String scope) {
+    if (isIgnored) {
+      return Optional.empty();
+    }
+    try {
+      return Optional.of(SessionSocket.listen(kernel, path, id, scope));
+    } catch (SessionSocket.UnsupportedException e) {
+      isIgnored = true;
+      LOG.warn(
+          "Ignoring the session directory {}, because {}; if this process crashes, it will keep"
+              + " its locks until its session expires",
+          path,
+          e.getMessage());
+      return Optional.empty();
+    }
+  }
+
+  boolean isIgnored() {
+    return isIgnored;
+  }
+
+  /** Returns whether a scan might find a dead process. This doesn't need a session. */
+  boolean hasSuspect() {
+    forbidden.removeIf(Files::notExists);
+    foreign.removeIf(Files::notExists);
+    try {
+      for (SocketFile socket : sockets()) {
+        if (!foreign.contains(socket.path())
+            && kernel.isRefused(socket.path())
+            && socket.owner() == kernel.userId()) {
+          return true;
+        }
+      }
+    } catch (IOException | DirectoryIteratorException e) {
+      // The directory doesn't exist until the first session opens.
+      LOG.trace("Failed to check the session directory {}", path, e);
+    }
+    return false;
+  }
+
   /** Returns whether it's time for a scan that nobody is waiting for. */
   boolean isScanDue() {
-    return unfinishedScans.get() == 0 && Clock.now() >= nextScanAt;
+    return !isIgnored && unfinishedScans.get() == 0 && Clock.now() >= nextScanAt;
   }
 
   /**
@@ -76,10 +126,12 @@ final class SessionDirectory {
   }
 
   private synchronized void scan(SessionSocket own, Signal stop) {
-    try (DirectoryStream<Path> files = Files.newDirectoryStream(path)) {
-      for (Path file : files) {
-        if (!forbidden.contains(file)) {
-          own.deadSessionAt(file).ifPresent(id -> delete(id, file, stop));
+    try {
+      for (SocketFile socket : sockets()) {
+        if (!own.isSibling(socket)) {
+          foreign.add(socket.path());
+        } else if (kernel.isRefused(socket.path())) {
+          delete(socket.sessionId(), socket.path(), stop);
         }
       }
     } catch (IOException | RuntimeException e) {
@@ -87,6 +139,19 @@ final class SessionDirectory {
     } finally {
       unfinishedScans.decrementAndGet();
     }
+  }
+
+  /** Lists the other processes' sockets, apart from the forbidden ones. */
+  private List<SocketFile> sockets() throws IOException {
+    List<SocketFile> sockets = new ArrayList<>();
+    try (DirectoryStream<Path> files = Files.newDirectoryStream(path)) {
+      for (Path file : files) {
+        if (!forbidden.contains(file) && !SessionSocket.isOpen(file)) {
+          SocketFile.ofSession(file).ifPresent(sockets::add);
+        }
+      }
+    }
+    return sockets;
   }
 
   /** Deletes a dead process's session. If the cluster is unavailable, this ends the scan. */
