@@ -169,8 +169,8 @@ onLinux(
     );
     await once(silent.listen(0, "127.0.0.1"), "listening");
     try {
-      // The program stays alive until the client is trying to open a session. If that attempt kept it
-      // alive any longer, it would time out and log a failover.
+      // The program stays alive until the client is trying to open a session. If that attempt kept
+      // it alive any longer, it would time out and log a failover.
       const stdout = await run(
         `console.warn = console.log;
       const timer = setInterval(() => {}, 1000);

@@ -44,7 +44,7 @@ export class Claim extends Holder {
      * Called once a member has confirmed the deletion, or once we know that no deletion is needed.
      */
     onDeleted?: () => void;
-    /** Whether a stream broke during the wait, which may have made its member withdraw the claim. */
+    /** Whether a stream broke during the wait, so its member may have withdrawn the claim. */
     mayBeWithdrawn = false;
     /** The end of a UUID has 62 random bits, which is plenty within one session. */
     readonly #idSuffix = randomUUID().slice(-17);
