@@ -107,7 +107,7 @@ func (s *session) park(connection context.Context, reason error) {
 	_ = s.client.waiters.wait(ctx)
 }
 
-// relayThenDiscard reads source to its end, and passes its lines on for as long as the pipe is open.
+// relayThenDiscard reads source to its end, and passes its lines on while the pipe is open.
 // It reports whether the last event was a goaway, along with the error that ended the stream.
 func relayThenDiscard(source io.Reader, pipe *io.PipeWriter) (hasGoaway bool, err error) {
 	lines := bufio.NewReaderSize(source, relayBufferSize)
