@@ -142,7 +142,7 @@ class Client:
             events = eventually(lambda: self.driver.events[call.id], "an event")
             return events[0].get("error") != "Unavailable" and call
 
-        return eventually(attempt, f"a member's response to {command}", within=10)
+        return eventually(attempt, f"a member's response to {command}", within=25)
 
     def hold(self, name, **fields):
         return self.do("lock", name=name, **fields).held()

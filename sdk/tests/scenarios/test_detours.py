@@ -88,6 +88,8 @@ def test_stalled_stream_switches_member_without_moving_keepalives(each_sdk, api)
             waiter.held()
             return stream.member is not member and keepalive.member is member
 
+        # If the claim were withdrawn, the client would close the stalled stream itself.
+        proxy.stripped_headers.add("quorate-on-close")
         assert_unless_stalled(moves_alone, client, proxy, slack=1)
 
     each_sdk(scenario, ttl=9)
