@@ -41,6 +41,27 @@ async fn hundred_readers_share_one_session() {
 }
 
 #[tokio::test]
+async fn longest_durations_work() {
+    with_member(async |member| {
+        let centuries = Duration::from_hours(24 * 365 * 1000);
+        for long in [centuries, Duration::from_secs(1 << 62), Duration::MAX] {
+            let builder = member.builder();
+            let q = builder.timeout(long).connect_timeout(long).build()?;
+            let held = q.lock("a").wait(long).hold_at_most(long).await?;
+            held.check()?;
+            held.release().await?;
+            q.barrier("b").arrive_and_wait("p", 1, 1, long).await?;
+            q.barrier("b").wait().at_most(long).await?;
+            let read = q.request(Method::GET, "me");
+            read.attempt_timeout(long).long_poll(long).await?;
+            q.close_within(long).await;
+        }
+        Ok(())
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn multiple_locks_are_acquired_in_order_and_released_on_failure() {
     with_member(async |member| {
         let q = member.client();

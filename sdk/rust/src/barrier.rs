@@ -10,7 +10,7 @@ use crate::error::{Error, Result};
 use crate::protocol::encoding::{escape, millis};
 use crate::protocol::request::Request;
 use crate::remote::Remote;
-use crate::wait::{Wait, is_open};
+use crate::wait::Wait;
 
 impl Quorate {
     /// Returns a handle to the barrier called `name`.
@@ -61,7 +61,7 @@ impl Barrier {
     /// - `barrier-broken` if the barrier was aborted.
     pub async fn arrive(&self, party: &str, count: u32) -> Result<()> {
         let arrival = self.arrival(party, count, 1);
-        is_open(&self.remote.call(arrival).await?).map(drop)
+        self.remote.call(arrival).await.map(drop)
     }
 
     /// Arrives in `round` and waits up to `wait` for the other parties. Rounds are numbered from 1.
@@ -96,7 +96,7 @@ impl Barrier {
     /// Fails with the usual [request errors](crate::Error#request-errors).
     pub async fn abort(&self, reason: &str) -> Result<()> {
         let abort = self.request(Method::POST, "/abort", json!({ "reason": reason }));
-        is_open(&self.remote.call(abort).await?).map(drop)
+        self.remote.call(abort).await.map(drop)
     }
 
     fn arrival(&self, party: &str, count: u32, round: u64) -> Request {

@@ -161,14 +161,14 @@ impl Builder {
     }
 
     /// Sets a private, local directory that this service's processes share. If one of them crashes,
-    /// its replacement or a waiting sibling then frees its locks without waiting for the TTL.
+    /// its replacement or a sibling then frees its locks without waiting for the TTL.
     ///
     /// Subprocesses and in-flight writes can outlive a crashed process, so use this for fenced
     /// work. For details, see `docs/recipes/crashes.md` in the repository.
     ///
-    /// The default is an empty path, which disables the feature. Outside Linux, the client logs a
-    /// warning and ignores the directory. If the client can't create a socket there, calls that
-    /// need a session fail with [`Error::Invalid`].
+    /// The default is an empty path, which disables the feature. If the host can't prove that a
+    /// process has died, as outside Linux, the client logs a warning and ignores the directory. If
+    /// it can't create a socket there, calls that need a session fail with [`Error::Invalid`].
     pub fn session_dir(mut self, dir: impl Into<PathBuf>) -> Self {
         self.0.session_dir = dir.into();
         self
@@ -228,7 +228,7 @@ impl Builder {
             )));
         }
         Ok(Quorate {
-            context: Arc::new(Context::new(options)?),
+            context: Context::new(options)?,
         })
     }
 }

@@ -10,9 +10,10 @@ use crate::client::Quorate;
 use crate::error::Result;
 use crate::holder::Holder;
 use crate::protocol::encoding::value_body;
+use crate::protocol::event::Event;
 use crate::protocol::request::parse;
 use crate::protocol::session::SessionUse;
-use crate::protocol::stream::{Event, Updates};
+use crate::protocol::stream::Updates;
 use crate::protocol::time::Backoff;
 use crate::remote::Remote;
 

@@ -12,8 +12,9 @@ use crate::client::Quorate;
 use crate::error::{Error, Result};
 use crate::held::Grant;
 use crate::protocol::encoding::{decode, millis};
+use crate::protocol::event::Event;
 use crate::protocol::request::{Request, Resource, Response, parse, unexpected};
-use crate::protocol::stream::{Event, Updates};
+use crate::protocol::stream::Updates;
 
 impl Quorate {
     /// Returns a handle to the key-value store.

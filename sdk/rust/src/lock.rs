@@ -115,7 +115,7 @@ impl<T> Acquire<T> {
     /// Sets how long to wait before failing with [`Error::LockHeld`]. Use zero to try only once.
     ///
     /// During an outage, the call fails with [`Error::Unavailable`] instead. That happens one
-    /// second after the limit, but no sooner than 3 seconds into the call. If there's no limit, the
+    /// second after the limit, but no sooner than 7 seconds into the call. If there's no limit, the
     /// call keeps waiting through outages.
     pub fn wait(mut self, wait: Duration) -> Self {
         self.wait = wait;

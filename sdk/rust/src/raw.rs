@@ -8,8 +8,9 @@ use serde_json::Value;
 
 use crate::client::Quorate;
 use crate::error::Result;
+use crate::protocol::event::Event;
 use crate::protocol::request::{Request, Response};
-use crate::protocol::stream::{Event, Updates};
+use crate::protocol::stream::Updates;
 
 impl Quorate {
     /// Sends an arbitrary REST request. Paths such as `counters/hits` and `/v1/counters/hits` are

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::client::Quorate;
 use crate::error::{Error, Result};
 use crate::protocol::request::Resource;
-use crate::protocol::time::CALL_TIME_MIN;
+use crate::protocol::time::ELECTION_TIME;
 use crate::queue::consumer::{Message, Work};
 use crate::worker::Worker;
 
@@ -86,7 +86,7 @@ impl IntoFuture for Schedule {
         Box::pin(async move {
             let context = &work.client.context;
             match context
-                .within(CALL_TIME_MIN, context.transport.send(request.clone()))
+                .within(ELECTION_TIME, context.transport.send(request.clone()))
                 .await
             {
                 Ok(_) => {}

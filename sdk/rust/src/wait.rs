@@ -7,8 +7,7 @@ use http::Method;
 use serde::Deserialize;
 
 use crate::error::{Error, Result, WAIT_TIMEOUT};
-use crate::protocol::encoding::millis;
-use crate::protocol::request::{Request, Response};
+use crate::protocol::request::Request;
 use crate::protocol::time::{Limit, POLL_MAX};
 use crate::remote::Remote;
 
@@ -32,11 +31,6 @@ pub struct Wait {
 struct Arrived {
     open: bool,
     create_revision: u64,
-}
-
-/// Reads a barrier's state. This fails for any other page, such as a proxy's sign-in form.
-pub(crate) fn is_open(response: &Response) -> Result<bool> {
-    response.field("open")
 }
 
 impl Wait {
@@ -86,10 +80,8 @@ impl Wait {
             limit.remaining().min(POLL_MAX)
         };
         loop {
-            let mut request = self
-                .barrier
-                .request(Method::GET, "")
-                .query("wait", &millis(wait));
+            let mut request = self.barrier.request(Method::GET, "");
+            request.poll_limit = Some(limit);
             if let Some(round) = self.round {
                 request = request.query("round", &round.to_string());
             }
@@ -98,7 +90,7 @@ impl Wait {
             }
             let problem = match transport.send(request.polling(wait)).await {
                 Err(Error::Problem(it)) if it.code.as_deref() == Some(WAIT_TIMEOUT) => it,
-                result => return is_open(&result?).map(drop),
+                result => return result.map(drop),
             };
             if limit.is_over() {
                 return Err(Error::WaitTimeout(problem.detail + timeout_note));

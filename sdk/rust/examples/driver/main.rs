@@ -55,19 +55,22 @@ fn main() -> Result<(), BoxError> {
                 Ok(()) => command.say("done"),
                 Err(error) => command.fail(&error),
             },
-            "open" => match builder(&command, test_member.as_ref()).build() {
-                Ok(opened) => {
-                    client = opened;
-                    running.clear();
-                    let parent = (
-                        "traceparent".to_owned(),
-                        command.text("traceparent").to_owned(),
-                    );
-                    trace = TraceContextPropagator::new().extract(&HashMap::from([parent]));
-                    command.say("open");
+            // Like a real service's, the client is built inside the runtime.
+            "open" => {
+                match runtime.block_on(async { builder(&command, test_member.as_ref()).build() }) {
+                    Ok(opened) => {
+                        client = opened;
+                        running.clear();
+                        let parent = (
+                            "traceparent".to_owned(),
+                            command.text("traceparent").to_owned(),
+                        );
+                        trace = TraceContextPropagator::new().extract(&HashMap::from([parent]));
+                        command.say("open");
+                    }
+                    Err(error) => command.fail(&error),
                 }
-                Err(error) => command.fail(&error),
-            },
+            }
             _ if !running.contains_key(command.text("id")) => {
                 let (sender, follow_ups) = mpsc::channel(FOLLOW_UPS_MAX);
                 let id = command.text("id").to_owned();

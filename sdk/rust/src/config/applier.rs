@@ -24,7 +24,7 @@ use super::status::{Outcome, Reporter};
 use crate::error::{Error, Result};
 use crate::health::Health;
 use crate::protocol::context::Context;
-use crate::protocol::time::{CALL_TIME_MIN, Limit};
+use crate::protocol::time::{ELECTION_TIME, Limit};
 
 pub(super) const APPLY_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);
@@ -111,7 +111,7 @@ impl Applier {
             let Some(reporter) = reporter else { return };
             leaving.cancelled().await;
             under_way.close();
-            let _ = timeout(CALL_TIME_MIN, under_way.wait()).await;
+            let _ = timeout(ELECTION_TIME, under_way.wait()).await;
             reporter.flush().await;
         })
     }
@@ -343,7 +343,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn release_is_never_applied_if_superseded_during_spread_delay() {
-        let context = Arc::new(Context::new(Options::new(|_| None)).unwrap());
+        let context = Context::new(Options::new(|_| None)).unwrap();
         let options = ApplyOptions {
             health: None,
             timeout: APPLY_TIMEOUT,

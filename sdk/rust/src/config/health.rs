@@ -93,7 +93,7 @@ mod tests {
         };
         let is_healthy = Arc::new(AtomicBool::new(false));
         let checks = Checks {
-            context: Arc::new(Context::new(Options::new(|_| None)).unwrap()),
+            context: Context::new(Options::new(|_| None)).unwrap(),
             reporter: None,
             name: String::new(),
             version: 2,

@@ -22,7 +22,7 @@ use crate::protocol::context::Context;
 use crate::protocol::encoding::escape;
 use crate::protocol::request::Request;
 use crate::protocol::session::Session;
-use crate::protocol::time::{Backoff, CALL_TIME_MIN, Limit};
+use crate::protocol::time::{Backoff, ELECTION_TIME, Limit};
 
 const NAME_RETRY: Duration = Duration::from_secs(1);
 
@@ -198,7 +198,7 @@ impl Reporter {
     /// Waits briefly for a member to respond to the latest status.
     pub(super) async fn flush(&self) {
         let mut reports = self.reports.subscribe();
-        let _ = timeout(CALL_TIME_MIN, reports.wait_for(|it| !it.is_pending)).await;
+        let _ = timeout(ELECTION_TIME, reports.wait_for(|it| !it.is_pending)).await;
     }
 
     async fn until_pending(&self) {
@@ -292,7 +292,7 @@ mod tests {
 
     fn reporter() -> Reporter {
         let context = Context::new(Options::new(|_| None)).unwrap();
-        Reporter::new(Arc::new(context), "", false, false)
+        Reporter::new(context, "", false, false)
     }
 
     /// Acts as a member that stores every pending report, and returns what it stored.

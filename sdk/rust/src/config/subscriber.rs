@@ -25,7 +25,7 @@ use crate::protocol::endpoint::Endpoint;
 use crate::protocol::hedged_read::HedgedRead;
 use crate::protocol::request::{Request, parse, unexpected};
 use crate::protocol::stream::EventReader;
-use crate::protocol::time::{Backoff, CALL_TIME_MIN};
+use crate::protocol::time::{Backoff, ELECTION_TIME};
 
 #[derive(Default)]
 pub(super) struct Selection {
@@ -152,7 +152,7 @@ impl Subscriber {
         let mut cached = applier.load_cache().await;
         let context = &self.context;
         let timeout = context.options().timeout;
-        let quorum_wait = CALL_TIME_MIN.min(timeout / 2);
+        let quorum_wait = ELECTION_TIME.min(timeout / 2);
         let mut read = HedgedRead::new(&context.transport, self.request(""), quorum_wait);
         let served = self.read_newest(&mut read, quorum_wait).await?;
 

@@ -120,8 +120,9 @@ pub(crate) async fn acquire(context: &Context, target: &Target, limit: Limit) ->
                 });
             }
             Err(Error::LockLost(_)) => {
-                if guard.0.state.create_revision().is_some() {
-                    waiter.displace();
+                let Claim { session, state, .. } = &*guard.0;
+                if state.create_revision().is_some() && session.check().is_ok() {
+                    session.waiters.displace(&mut waiter);
                 }
                 previous = Some(waiter);
                 guard.release().await;
@@ -184,7 +185,7 @@ impl Claim {
             // If the claim was withdrawn while the stream was down, this request recreated it.
             let earlier = self.state.create_revision();
             if earlier.is_some_and(|created| created != response.create_revision) {
-                waiter.displace();
+                self.session.waiters.displace(waiter);
             }
             self.state
                 .note_response(response.create_revision, response.token);

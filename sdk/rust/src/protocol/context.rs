@@ -2,23 +2,26 @@
 
 use std::collections::HashMap;
 use std::fmt::{self, Debug, Display};
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use futures::stream::{iter, try_unfold};
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::dead_sessions::watch_while_idle;
+use super::event::Event;
 use super::gates::Gates;
 use super::options::Options;
 use super::request::{Request, Response};
 use super::session::{Session, SessionUse};
-use super::stream::{Event, Subscription, Updates};
+use super::stream::{Subscription, Updates};
 use super::time::{DEADLINE, Limit};
 use super::transport::Transport;
 use crate::error::{Error, Result};
@@ -47,13 +50,17 @@ pub(crate) struct Context {
     shared_session: Mutex<Option<Arc<Session>>>,
     /// The sessions that may not have been deleted yet.
     sessions: Mutex<Vec<Arc<Session>>>,
+    /// Refers to this context until we've started watching the session directory.
+    unwatched: Mutex<Option<Weak<Self>>>,
 }
 
 impl Context {
-    pub(crate) fn new(options: Options) -> Result<Self> {
+    pub(crate) fn new(options: Options) -> Result<Arc<Self>> {
         let closing = CancellationToken::new();
-        Ok(Self {
-            transport: Arc::new(Transport::new(options, closing.clone())?),
+        let transport = Arc::new(Transport::new(options, closing.clone())?);
+        let context = Arc::new_cyclic(|this| Self {
+            unwatched: Mutex::new(Some(this.clone())),
+            transport,
             closing,
             drain_ended: CancellationToken::new(),
             tasks: TaskTracker::new(),
@@ -62,7 +69,21 @@ impl Context {
             declared_limits: Mutex::default(),
             shared_session: Mutex::default(),
             sessions: Mutex::default(),
-        })
+        });
+        context.watch_session_dir();
+        Ok(context)
+    }
+
+    /// Starts looking for dead processes. A client that was built outside a runtime has to wait for
+    /// its first call.
+    fn watch_session_dir(&self) {
+        if self.transport.session_dir().is_some()
+            && let Ok(runtime) = Handle::try_current()
+            && let Some(this) = self.unwatched.lock().take()
+        {
+            let watch = watch_while_idle(this);
+            runtime.spawn(self.closing.clone().run_until_cancelled_owned(watch));
+        }
     }
 
     pub(crate) fn options(&self) -> &Options {
@@ -107,6 +128,7 @@ impl Context {
         time: Duration,
         steps: BoxFuture<'_, Result<T>>,
     ) -> Result<T> {
+        self.watch_session_dir();
         let began = Instant::now();
         let route = self.transport.endpoints.for_requests();
         let deadline = Limit::after(time.min(Limit::of_call().remaining()));
@@ -161,6 +183,7 @@ impl Context {
     }
 
     fn subscribe(self: &Arc<Self>, request: Request) -> Updates<Vec<Event>> {
+        self.watch_session_dir();
         let start = (self.clone(), Subscription::new(request));
         Box::pin(try_unfold(
             start,
@@ -205,6 +228,7 @@ impl Context {
     }
 
     fn open(&self, session: Session) -> SessionUse {
+        self.watch_session_dir();
         let session = Arc::new(session);
         let first_use = SessionUse::new(&session, &mut session.ledger.lock());
         let mut sessions = self.sessions.lock();

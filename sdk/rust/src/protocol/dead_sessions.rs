@@ -4,7 +4,7 @@
 use std::convert::Infallible;
 use std::fs;
 use std::future::pending;
-use std::path::PathBuf;
+use std::sync::Weak;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -12,13 +12,40 @@ use futures::stream::iter;
 use http::Method;
 use tokio::time::{sleep, timeout};
 
+use super::context::Context;
 use super::session::{Session, is_absent, session_request};
 use super::session_dir::SessionDir;
+use super::socket::Refusing;
 use crate::error::{Error, Problem};
 
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval grows to this while scans achieve nothing, as when we can't open a session.
+const IDLE_INTERVAL_MAX: Duration = Duration::from_secs(8);
 /// How many deletions can be in flight. Each one needs its own connection.
 const DELETIONS_MAX: usize = 8;
+
+/// Asks for a scan whenever a socket looks dead, so that a process with no work of its own still
+/// frees its predecessor's locks.
+pub(super) async fn watch_while_idle(context: Weak<Context>) {
+    let mut delay = IDLE_INTERVAL;
+    while let Some(context) = context.upgrade()
+        && let Some(dir) = context.transport.session_dir()
+    {
+        let is_clean = !dir.find_refusing().await.is_ok_and(|it| !it.is_empty());
+        if is_clean {
+            delay = IDLE_INTERVAL;
+        } else {
+            // We need a session to learn which cluster and namespace the sockets must match.
+            context.shared_session().blocked.notify_one();
+        }
+        drop(context);
+        sleep(delay).await;
+        if !is_clean {
+            delay = IDLE_INTERVAL_MAX.min(delay * 2);
+        }
+    }
+}
 
 impl Session {
     /// Scans the session directory and unblocks this session's users. It then scans again whenever
@@ -53,14 +80,14 @@ impl Session {
             Ok(dead) => dead,
             Err(error) => return tracing::debug!(%error, "failed to scan the session directory"),
         };
-        let deletions = iter(dead).for_each_concurrent(DELETIONS_MAX, |(id, socket)| {
-            self.delete_dead(dir, id, socket)
-        });
+        let deletions =
+            iter(dead).for_each_concurrent(DELETIONS_MAX, |socket| self.delete_dead(dir, socket));
         let _ = timeout(self.transport.options.timeout, deletions).await;
     }
 
-    async fn delete_dead(&self, dir: &SessionDir, id: String, socket: PathBuf) {
-        let request = session_request(&id, Method::DELETE, "").query("lost", "true");
+    async fn delete_dead(&self, dir: &SessionDir, socket: Refusing) {
+        let id = &socket.id;
+        let request = session_request(id, Method::DELETE, "").query("lost", "true");
         match self.transport.send(request).await {
             Ok(_) => tracing::info!(session = id, "closed the session of a dead process"),
             Err(error) if is_absent(&error) => {}
@@ -70,8 +97,7 @@ impl Session {
                     %error,
                     "not allowed to close the session of a dead process; leaving it to expire"
                 );
-                dir.denied.lock().insert(id);
-                return;
+                return dir.ignore(socket);
             }
             Err(error) => {
                 let message = "failed to close the session of a dead process";
@@ -79,6 +105,6 @@ impl Session {
             }
         }
         // Another process may have removed the socket first.
-        let _ = fs::remove_file(socket);
+        let _ = fs::remove_file(socket.path);
     }
 }

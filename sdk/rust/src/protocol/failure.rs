@@ -1,18 +1,15 @@
-//! Classifies failed attempts, and keeps the state that a request carries between its attempts.
+//! Describes failed attempts, and keeps the state that a request carries between its attempts.
 
 use std::io::{self, ErrorKind};
 use std::mem::replace;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::header::CONTENT_TYPE;
-use serde_json::Value;
-
 use super::decision::{Action, Cause, Phase, decide};
 use super::encoding::parse_seconds;
 use super::endpoint::SHED;
 use super::endpoints::Route;
-use super::request::{Request, parse};
+use super::request::Request;
 use super::time::Backoff;
 use super::transport::Transport;
 use crate::error::{Error, Problem};
@@ -65,37 +62,10 @@ impl Failure {
         }
     }
 
-    /// Classifies an error response from a member or a proxy.
-    pub(super) fn of_response(head: &http::response::Parts, body: &[u8]) -> Self {
-        let status = head.status.as_u16();
-        let is_problem = head
-            .headers
-            .get(CONTENT_TYPE)
-            .is_some_and(|kind| kind.as_bytes().starts_with(b"application/problem+json"));
-        let document: Value = serde_json::from_slice(body).unwrap_or_default();
-        let code = document["code"].as_str().filter(|_| is_problem);
-        let is_temporary = document["retryable"] == true || document["outcome"] == "unknown";
-        let cause = match (code, status) {
-            (None, 408 | 429 | 500..) => Cause::Broken,
-            (Some(_), 500..) if is_temporary => Cause::Unavailable,
-            (Some(_), _) if is_temporary => Cause::Throttled,
-            (_, 401) => Cause::Unauthorized,
-            _ => Cause::Rejected,
-        };
-        let detail = match code {
-            Some(code) => document["detail"].as_str().unwrap_or(code).to_owned(),
-            None => format!("{:.200}", String::from_utf8_lossy(body)),
-        };
-        let error = match code {
-            Some("lock-held") if !is_temporary => Error::LockHeld(parse(&document["holder"]).ok()),
-            _ => Error::Problem(Problem {
-                status,
-                code: code.map(str::to_owned),
-                detail,
-                document,
-            }),
-        };
-        Self { cause, error }
+    /// Returns whether the response leaves it open that the request took effect.
+    pub(super) fn is_in_doubt(&self) -> bool {
+        let problem = self.temporary_problem();
+        self.cause == Cause::Broken || problem.is_some_and(|it| it.document["outcome"] == "unknown")
     }
 
     /// Returns the problem if it's a temporary one from a member.

@@ -8,7 +8,6 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures::stream::{BoxStream, once};
 use futures::{StreamExt, TryFutureExt, TryStreamExt};
-use http::header::CONTENT_TYPE;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use tokio::time::timeout;
@@ -18,9 +17,6 @@ use super::endpoints::Route;
 use super::failure::Failure;
 use super::request::Request;
 use super::transport::Transport;
-use crate::error::Error;
-
-pub(super) const STREAM_TYPE: &str = "application/x-ndjson";
 
 /// A stream's connection. Only dropping this value closes it, so it survives a timeout or a
 /// canceled read, even if the response hasn't started yet.
@@ -36,6 +32,7 @@ pub(super) struct Lines {
 impl Lines {
     /// Prepares a connection, which the first call to [`Self::receive`] opens.
     pub(super) fn new(transport: Arc<Transport>, route: Arc<Route>, mut request: Request) -> Self {
+        request.is_stream = true;
         request.effects = Arc::default();
         let effects = request.effects.clone();
         let chunks = Box::pin(open(transport, route, request)).map_ok(|body| {
@@ -91,13 +88,5 @@ async fn open(
     // Open a new connection, so that the stream doesn't take the idle one that keepalives use.
     let mut connection = transport.dial(&route).await?;
     let response = transport.open(&route, &mut connection, &request).await?;
-    let is_stream = response
-        .headers()
-        .get(CONTENT_TYPE)
-        .is_some_and(|kind| kind.as_bytes().starts_with(STREAM_TYPE.as_bytes()));
-    if !is_stream {
-        let reason = format!("{} is not an event stream", request.path);
-        return Err(Error::Invalid(reason).into());
-    }
     Ok(response.into_body())
 }

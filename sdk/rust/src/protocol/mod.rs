@@ -2,6 +2,7 @@
 //! `sdk/SPEC.md`.
 
 pub(crate) mod claim;
+mod classify;
 pub(crate) mod context;
 mod dead_sessions;
 pub(crate) mod decision;
@@ -9,6 +10,7 @@ pub(crate) mod diagnostics;
 pub(crate) mod encoding;
 pub(crate) mod endpoint;
 mod endpoints;
+pub(crate) mod event;
 mod failback;
 mod failure;
 mod gates;

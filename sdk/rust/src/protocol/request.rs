@@ -16,7 +16,8 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::decision::Kind;
-use super::encoding::{escape, random_id};
+use super::encoding::{escape, millis, random_id};
+use super::time::Limit;
 use crate::error::{Error, Result};
 
 /// The timeout for a first attempt when members are responding quickly.
@@ -133,6 +134,8 @@ pub(crate) struct Request {
     pub(crate) validity: Result<()>,
     /// How long the server may wait before responding to a long poll.
     pub(crate) poll: Duration,
+    /// If set, each attempt sends a `wait` parameter that ends no later than this.
+    pub(crate) poll_limit: Option<Limit>,
     /// The timeout for each attempt. It's set from the observed response time on the first attempt,
     /// and doubles whenever an attempt times out.
     pub(crate) attempt_timeout: Option<Duration>,
@@ -142,6 +145,7 @@ pub(crate) struct Request {
     /// Whether the request bypasses the concurrency limit, so that a burst of other requests can't
     /// delay it.
     pub(crate) is_urgent: bool,
+    pub(crate) is_stream: bool,
     pub(crate) kind: Kind,
     pub(crate) pacing: Pacing,
     /// Once this is canceled, the current attempt may finish, but it won't be retried.
@@ -163,9 +167,11 @@ impl Request {
             body: Bytes::new(),
             validity: Ok(()),
             poll: Duration::ZERO,
+            poll_limit: None,
             attempt_timeout: None,
             measured_from: None,
             is_urgent: false,
+            is_stream: false,
             kind: Kind::Repeatable,
             pacing: Pacing::Call,
             retry_until: None,
@@ -243,6 +249,12 @@ impl Request {
     pub(crate) fn polling(mut self, wait: Duration) -> Self {
         self.poll = wait;
         self
+    }
+
+    /// Returns the request to send in the next attempt, if it differs from this one.
+    pub(super) fn with_remaining_wait(&self) -> Option<Self> {
+        let wait = self.poll.min(self.poll_limit?.remaining());
+        Some(self.clone().polling(wait).query("wait", &millis(wait)))
     }
 
     /// Returns the request's full path, adding the namespace unless the path is global.

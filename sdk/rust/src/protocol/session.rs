@@ -86,13 +86,13 @@ impl Session {
             holders: TaskTracker::new(),
             guards: TaskTracker::new(),
             is_dedicated: false,
+            waiters: Waiters::new(transport.streams_are_cut.clone()),
             transport,
             listing: watch::Sender::default(),
             failure: Mutex::default(),
             renewed: Notify::new(),
             queued: Notify::new(),
             blocked: Notify::new(),
-            waiters: Waiters::default(),
             take_aborted: Notify::new(),
             is_streaming: AtomicBool::new(false),
             skip_backoff: Arc::default(),
@@ -284,8 +284,8 @@ impl Session {
         *self.lease.lock() = lease;
         self.transport.endpoints.reconnects.note_open_session();
         self.opened.cancel();
-        if let Some(dir) = &self.transport.session_dir {
-            *self.socket.lock() = Some(dir.listen(&self.id, &scope)?);
+        if let Some(dir) = self.transport.session_dir() {
+            *self.socket.lock() = dir.listen(&self.id, &scope)?;
         }
         tokio::select! {
             biased;
@@ -308,7 +308,7 @@ impl Session {
             // If the deletion is rejected, the old session will simply expire.
             let _ = self.transport.send(deletion).await;
         }
-        match &self.transport.session_dir {
+        match self.transport.session_dir() {
             Some(dir) => self.close_dead_sessions(dir, scope).await,
             None => {
                 self.ready.cancel();

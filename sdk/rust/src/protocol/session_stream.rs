@@ -5,7 +5,8 @@
 //!
 //! We ask the member to withdraw our queued claims if the stream closes, so that a crashed process
 //! leaves the queue. The member can't tell a crash from a client that hangs up, so a stream that we
-//! abandon is *parked*, which keeps it open until nothing is waiting.
+//! abandon is *parked*, which keeps it open until nothing is waiting. Once a cut stream has cost us
+//! a place, we stop asking, since a proxy that keeps cutting streams would starve our waiters.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -19,11 +20,12 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::decision::{Action, Phase};
+use super::event::Event;
 use super::ledger::ClaimState;
 use super::lines::Lines;
 use super::request::parse;
 use super::session::{ENDED, Session};
-use super::stream::{Event, EventReader};
+use super::stream::EventReader;
 use super::time::Backoff;
 use crate::error::Result;
 
@@ -55,11 +57,23 @@ impl Session {
         let mut parked = JoinSet::new();
         loop {
             while parked.try_join_next().is_some() {}
-            if parked.len() < PARKED_MAX && !self.waiters.has_displaced() {
+            let are_cut = &self.transport.streams_are_cut;
+            if are_cut.is_cancelled() {
+                reader.restart_with(request.clone());
+                self.read_events(&mut reader).await;
+            } else if parked.len() < PARKED_MAX {
                 reader.restart_with(request.clone().header(ON_CLOSE, "withdraw-queued"));
-                let lines = self.read_events(&mut reader).await;
+                let reading = self.read_events(&mut reader);
+                let Some((lines, is_announced)) = are_cut.run_until_cancelled(reading).await else {
+                    self.is_streaming.store(false, Ordering::Relaxed);
+                    continue;
+                };
                 if lines.may_have_reached_member() {
-                    parked.spawn(park(lines, self.waiters.until_none()));
+                    if !is_announced {
+                        self.waiters.note_cut();
+                    }
+                    let parking = park(lines, self.waiters.until_none());
+                    parked.spawn(are_cut.clone().run_until_cancelled_owned(parking));
                 }
             } else {
                 reader.restart_with(request.clone());
@@ -117,8 +131,9 @@ impl Session {
         self.transport.endpoints.reconnects.wait().await;
     }
 
-    /// Handles the events from one connection, and returns that connection when it's interrupted.
-    async fn read_events(&self, reader: &mut EventReader) -> Lines {
+    /// Handles the events from one connection, until it's interrupted. Returns that connection, and
+    /// whether the member announced the end.
+    async fn read_events(&self, reader: &mut EventReader) -> (Lines, bool) {
         reader.silence_max = self.lease.lock().silence_max();
         loop {
             let event = match reader.next(&self.transport).await {
@@ -127,7 +142,7 @@ impl Session {
                     if end.action == Action::Report {
                         self.report(&self.note_end(end.error));
                     }
-                    return *end.lines;
+                    return (*end.lines, end.is_announced);
                 }
             };
             self.is_streaming.store(true, Ordering::Relaxed);

@@ -7,7 +7,7 @@
 
 use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, Metadata};
-use std::io;
+use std::io::{self, ErrorKind};
 use std::mem::ManuallyDrop;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt};
@@ -20,7 +20,8 @@ use rustix::net::{
 use rustix::process::geteuid;
 use sha2::{Digest, Sha256};
 
-const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+/// The number of hexadecimal digits in a tag.
+const TAG_LENGTH: usize = 16;
 
 /// A session's listening socket.
 ///
@@ -31,22 +32,25 @@ pub(super) struct Socket {
     listener: ManuallyDrop<OwnedFd>,
 }
 
+/// A socket that refuses connections.
+pub(super) struct Refusing {
+    pub(super) id: String,
+    pub(super) path: PathBuf,
+    file: Metadata,
+}
+
 impl Socket {
-    pub(super) fn listen(dir: &Path, id: &str, scope: &str) -> io::Result<Self> {
-        let boot_id = boot_id()?;
+    /// Fails with [`ErrorKind::Unsupported`] if a live socket in `dir` would look dead.
+    pub(super) fn listen(dir: &Path, id: &str, boot_id: &str, scope: &str) -> io::Result<Self> {
         DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
         // A socket refuses connections until it's listening, so it starts out without a valid tag.
         let draft = dir.join(format!("{id}.new"));
         let listener = new_socket()?;
         bind(&listener, &SocketAddrUnix::new(&draft)?)?;
-        let publish = || -> io::Result<PathBuf> {
-            listen(&listener, 0)?;
-            let file = fs::symlink_metadata(&draft)?;
-            let path = draft.with_extension(tag(&boot_id, &file, scope));
-            fs::rename(&draft, &path)?;
-            Ok(path)
-        };
-        let path = publish().inspect_err(|_| drop(fs::remove_file(&draft)))?;
+        let path = listen(&listener, 0)
+            .map_err(io::Error::from)
+            .and_then(|()| publish(&draft, boot_id, scope))
+            .inspect_err(|_| drop(fs::remove_file(&draft)))?;
         let listener = ManuallyDrop::new(listener);
         Ok(Self { path, listener })
     }
@@ -58,26 +62,42 @@ impl Socket {
     }
 }
 
-/// Returns the session ID and path of each socket in `dir` whose process has provably died.
-pub(super) fn find_dead(dir: &Path, scope: &str) -> io::Result<Vec<(String, PathBuf)>> {
-    let boot_id = boot_id()?;
+impl Refusing {
+    /// Returns whether the refusal proves that the session's process has died.
+    pub(super) fn is_dead(&self, boot_id: &str, scope: &str) -> bool {
+        self.path.extension() == Some(tag(boot_id, &self.file, scope).as_ref())
+    }
+}
+
+fn publish(draft: &Path, boot_id: &str, scope: &str) -> io::Result<PathBuf> {
+    if probe(draft) == Err(Errno::CONNREFUSED) {
+        let reason = "its file system refuses connections to a live socket";
+        return Err(io::Error::new(ErrorKind::Unsupported, reason));
+    }
+    let path = draft.with_extension(tag(boot_id, &fs::symlink_metadata(draft)?, scope));
+    fs::rename(draft, &path)?;
+    Ok(path)
+}
+
+/// Returns this user's session sockets in `dir` that refuse connections.
+pub(super) fn find_refusing(dir: &Path) -> io::Result<Vec<Refusing>> {
     let user = geteuid().as_raw();
-    let id_if_dead = |path: &Path| {
-        let (id, its_tag) = path.file_name().and_then(OsStr::to_str)?.split_once('.')?;
-        let file = fs::symlink_metadata(path).ok()?;
-        let is_dead = !id.is_empty()
-            && id.bytes().all(|byte| byte.is_ascii_hexdigit())
+    let is_hex = |text: &str| !text.is_empty() && text.bytes().all(|it| it.is_ascii_hexdigit());
+    let if_refusing = |path: PathBuf| {
+        let (id, tag) = path.file_name().and_then(OsStr::to_str)?.split_once('.')?;
+        let file = fs::symlink_metadata(&path).ok()?;
+        let is_refusing = is_hex(id)
+            && is_hex(tag)
+            && tag.len() == TAG_LENGTH
             && file.file_type().is_socket()
             && file.uid() == user
-            && its_tag == tag(&boot_id, &file, scope)
             // A live process never accepts, so it gives `EAGAIN` once its backlog is full.
-            && probe(path) == Err(Errno::CONNREFUSED);
-        is_dead.then(|| id.to_owned())
+            && probe(&path) == Err(Errno::CONNREFUSED);
+        let id = id.to_owned();
+        is_refusing.then_some(Refusing { id, path, file })
     };
     let paths = fs::read_dir(dir)?.flatten().map(|entry| entry.path());
-    Ok(paths
-        .filter_map(|path| Some((id_if_dead(&path)?, path)))
-        .collect())
+    Ok(paths.filter_map(if_refusing).collect())
 }
 
 fn probe(path: &Path) -> Result<(), Errno> {
@@ -91,14 +111,10 @@ fn new_socket() -> Result<OwnedFd, Errno> {
 
 fn tag(boot_id: &str, file: &Metadata, scope: &str) -> String {
     let hash = Sha256::digest(format!("{boot_id} {} {} {scope}", file.dev(), file.ino()));
-    hash[..8].iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn boot_id() -> io::Result<String> {
-    match fs::read_to_string(BOOT_ID) {
-        Ok(text) => Ok(text.trim_end().to_owned()),
-        Err(error) => Err(io::Error::other(format!("{BOOT_ID}: {error}"))),
-    }
+    hash[..TAG_LENGTH / 2]
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect()
 }
 
 #[cfg(test)]
@@ -106,17 +122,17 @@ mod tests {
     use super::*;
 
     fn dead_ids(dir: &Path, scope: &str) -> Vec<String> {
-        let dead = find_dead(dir, scope).unwrap();
-        dead.into_iter().map(|(id, _)| id).collect()
+        let refusing = find_refusing(dir).unwrap().into_iter();
+        let dead = refusing.filter(|socket| socket.is_dead("boot", scope));
+        dead.map(|socket| socket.id).collect()
     }
 
     #[test]
     fn only_closed_socket_in_same_scope_is_dead() {
         let dir = tempfile::tempdir().unwrap();
-        let alive = Socket::listen(dir.path(), "a", "scope").unwrap();
-        let killed = Socket::listen(dir.path(), "b", "scope").unwrap();
+        let alive = Socket::listen(dir.path(), "a", "boot", "scope").unwrap();
+        let killed = Socket::listen(dir.path(), "b", "boot", "scope").unwrap();
         drop(ManuallyDrop::into_inner(killed.listener));
-        // The later scans find the live socket's backlog full.
         for _ in 0..3 {
             assert_eq!(dead_ids(dir.path(), "scope"), ["b"]);
         }
@@ -130,7 +146,18 @@ mod tests {
     #[test]
     fn dropped_socket_keeps_listening() {
         let dir = tempfile::tempdir().unwrap();
-        let path = Socket::listen(dir.path(), "a", "").unwrap().path;
-        assert_eq!(probe(&path), Ok(()));
+        let path = Socket::listen(dir.path(), "a", "", "").unwrap().path;
+        assert_eq!(probe(&path), Err(Errno::AGAIN));
+    }
+
+    #[test]
+    fn live_socket_that_refuses_connections_is_never_published() {
+        let dir = tempfile::tempdir().unwrap();
+        let draft = dir.path().join("a.new");
+        let unreachable = new_socket().unwrap();
+        bind(&unreachable, &SocketAddrUnix::new(&draft).unwrap()).unwrap();
+        let error = publish(&draft, "boot", "scope").unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Unsupported);
+        assert!(find_refusing(dir.path()).unwrap().is_empty());
     }
 }

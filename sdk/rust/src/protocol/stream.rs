@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::BoxStream;
-use serde::Deserialize;
-use serde_json::Value;
 
+use super::classify::{STREAM_TYPE, classify_line};
 use super::decision::{Action, Cause, Phase};
 use super::endpoints::Route;
+use super::event::Event;
 use super::failure::{Failure, Retries};
-use super::lines::{Lines, STREAM_TYPE};
+use super::lines::Lines;
 use super::request::Request;
 use super::time::Backoff;
 use super::transport::Transport;
@@ -28,20 +28,6 @@ const SILENCE_MAX: Duration = Duration::from_secs(15);
 /// request. Later rejections are reported and retried.
 pub type Updates<T> = BoxStream<'static, Result<T>>;
 
-/// An event from one of the REST API's streams.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-#[non_exhaustive]
-pub struct Event {
-    /// The event type, such as `leader`.
-    #[serde(rename = "event")]
-    pub name: String,
-    /// The event's cursor, if it has one.
-    pub id: Option<String>,
-    /// The event's JSON payload.
-    pub data: Value,
-}
-
 /// Reads a stream's events. The owner decides how long to wait between connections.
 pub(crate) struct EventReader {
     request: Request,
@@ -54,6 +40,8 @@ pub(crate) struct EventReader {
 pub(crate) struct Interruption {
     pub(crate) action: Action,
     pub(crate) error: Error,
+    /// Whether the member said that it's going away or can't serve the stream.
+    pub(super) is_announced: bool,
     /// The abandoned connection, which may still be open.
     pub(super) lines: Box<Lines>,
 }
@@ -99,10 +87,10 @@ impl EventReader {
                 .settle(transport, &self.request, &route, &failure);
             self.disconnect();
             if action != Action::LogIn {
-                let error = failure.error;
                 return Err(Interruption {
                     action,
-                    error,
+                    is_announced: failure.cause == Cause::Unavailable,
+                    error: failure.error,
                     lines: Box::new(lines),
                 });
             }
@@ -145,15 +133,7 @@ impl EventReader {
 
     async fn read(&mut self, lines: &mut Lines) -> Result<Event, Failure> {
         self.retries.phase = Phase::Open;
-        let event = match lines.next(self.silence_max).await?.trim_ascii() {
-            "" => Event::default(),
-            line => serde_json::from_str(line).map_err(Failure::broken)?,
-        };
-        if event.name == "goaway" {
-            let reason = "the member asked the client to reconnect (goaway)";
-            return Err(Failure::new(Cause::Unavailable, reason));
-        }
-        Ok(event)
+        classify_line(&lines.next(self.silence_max).await?)
     }
 }
 
@@ -186,6 +166,7 @@ impl Subscription {
                     action,
                     error,
                     lines,
+                    ..
                 }) => {
                     drop(lines);
                     if action == Action::Report {

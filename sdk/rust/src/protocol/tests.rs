@@ -33,7 +33,7 @@ type Records = Arc<Mutex<Vec<SocketAddr>>>;
 async fn member(address: &str) -> SocketAddr {
     let listener = TcpListener::bind(address).await.unwrap();
     let address = listener.local_addr().unwrap();
-    let echo = async |headers: HeaderMap| headers[HOST].as_bytes().to_vec();
+    let echo = async |headers: HeaderMap| ([("revision", "1")], headers[HOST].as_bytes().to_vec());
     tokio::spawn(axum::serve(listener, axum::Router::new().fallback(echo)).into_future());
     address
 }

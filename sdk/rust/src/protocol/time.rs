@@ -14,9 +14,11 @@ use crate::error::{Error, Result};
 pub(crate) const POLL_MAX: Duration = Duration::from_secs(5);
 /// How long a caller waits for a release before leaving it to finish in the background.
 pub(crate) const RELEASE_WAIT: Duration = Duration::from_secs(1);
-/// The minimum time we allow for a call. It's long enough that even a call that only tries once can
-/// survive a Raft leader election.
-pub(crate) const CALL_TIME_MIN: Duration = Duration::from_secs(3);
+/// How long a request may take if it has to wait out a Raft leader election.
+pub(crate) const ELECTION_TIME: Duration = Duration::from_secs(3);
+/// The minimum time we allow for a call that waits for other clients. It leaves room for a second
+/// attempt after a frozen member, and for that attempt to wait out an election.
+const CALL_TIME_MIN: Duration = Duration::from_secs(7);
 /// Extra time for the member's final response to arrive after a wait has ended.
 const WAIT_MARGIN: Duration = Duration::from_secs(1);
 
@@ -26,7 +28,7 @@ tokio::task_local! {
 }
 
 /// An optional deadline, either for a call or for a wait on other clients.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct Limit(Option<Instant>);
 
 impl Limit {

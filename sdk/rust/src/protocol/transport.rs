@@ -10,7 +10,7 @@ use bytes::Bytes;
 use dial::{Credentials, uptime};
 use futures::future::{BoxFuture, join3};
 use http::header::{AUTHORIZATION, HOST};
-use http::{HeaderValue, Method, StatusCode};
+use http::{HeaderValue, Method};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use opentelemetry::trace::{Status, TraceContextExt};
@@ -20,6 +20,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::classify::{Expected, classify, is_error};
 use super::decision::{Action, Cause, Kind, Phase, Routing, decide};
 use super::diagnostics::{State, start_span};
 use super::endpoint::{Connection, Endpoint, SHORT_REQUESTS_MAX};
@@ -27,7 +28,7 @@ use super::endpoints::{Endpoints, Route};
 use super::failback;
 use super::failure::{Failure, Retries};
 use super::options::Options;
-use super::request::{Pacing, Request, Response, parse, unexpected};
+use super::request::{Pacing, Request, Response};
 use super::session_dir::SessionDir;
 use super::time::{Backoff, Limit};
 use crate::error::{Error, Problem, Result, WAIT_TIMEOUT};
@@ -43,7 +44,9 @@ pub(crate) struct Transport {
     pub(super) endpoints: Arc<Endpoints>,
     /// The session deletions that weren't acknowledged within a TTL.
     pub(super) overdue_deletions: Mutex<Vec<Request>>,
-    pub(super) session_dir: Option<SessionDir>,
+    session_dir: Option<SessionDir>,
+    /// Canceled once a cut stream has cost a waiter its place in a queue.
+    pub(super) streams_are_cut: CancellationToken,
     /// Spawns the failback task at the first failover. We can't do that in the constructor, which
     /// may run outside a runtime.
     failback: Once,
@@ -65,6 +68,7 @@ impl Transport {
             endpoints: Arc::new(Endpoints::new(&options)?),
             overdue_deletions: Mutex::default(),
             session_dir: SessionDir::new(&options.session_dir)?,
+            streams_are_cut: CancellationToken::new(),
             failback: Once::new(),
             closing,
             options,
@@ -73,6 +77,10 @@ impl Transport {
             login: Semaphore::new(1),
             last_problem: Mutex::default(),
         })
+    }
+
+    pub(super) fn session_dir(&self) -> Option<&SessionDir> {
+        self.session_dir.as_ref().filter(|dir| dir.gives_proof())
     }
 
     pub(crate) fn send(&self, request: Request) -> BoxFuture<'_, Result<Response>> {
@@ -173,11 +181,11 @@ impl Transport {
     ) -> Result<Response, Failure> {
         let sent_at = uptime();
         let mut connection = self.connect(route).await?;
-        let (head, body) = self
+        let (head, mut body) = self
             .open(route, &mut connection, request)
             .await?
             .into_parts();
-        let body = read(body).await?;
+        let body = read(&mut body).await?;
         self.note_response(request);
         route.endpoint.keep(connection);
         Ok(Response {
@@ -242,6 +250,8 @@ impl Transport {
         connection: &mut Connection,
         request: &Request,
     ) -> Result<http::Response<Incoming>, Failure> {
+        let shortened = request.with_remaining_wait();
+        let request = shortened.as_ref().unwrap_or(request);
         let path = request.absolute_path(self.options.namespace.as_deref());
         let mut outgoing = http::Request::builder()
             .method(&request.method)
@@ -265,23 +275,33 @@ impl Transport {
             *connection = self.dial(route).await?;
             result = connection.send(again, request).await;
         }
-        let response = result.map_err(Failure::broken)?;
-        if response.status().is_success() || response.status() == StatusCode::NOT_MODIFIED {
+        let (head, mut body) = result.map_err(Failure::broken)?.into_parts();
+        let expected = if request.is_stream {
+            Expected::Stream
+        } else if path.starts_with("/v1/") {
+            Expected::Call
+        } else {
+            Expected::Other
+        };
+        let error_body = if is_error(head.status) {
+            read(&mut body).await?
+        } else {
+            Bytes::new()
+        };
+        let Err(failure) = classify(expected, &head, &error_body) else {
             self.options.diagnostics.set_state(State::Connected);
-            return Ok(response);
-        }
-        let (head, body) = response.into_parts();
-        let failure = Failure::of_response(&head, &read(body).await?);
+            return Ok(http::Response::from_parts(head, body));
+        };
         let is_from_member = failure.error.code().is_some();
         if is_from_member {
             self.note_response(request);
         }
         if let Some(problem) = failure.temporary_problem() {
-            if request.kind == Kind::Unrepeatable && problem.document["outcome"] != "unknown" {
+            if request.kind == Kind::Unrepeatable && !failure.is_in_doubt() {
                 request.count_effects(-1);
             }
             self.note_problem(route, problem);
-        } else if failure.cause != Cause::Broken {
+        } else if !failure.is_in_doubt() {
             request.count_effects(-1);
             if is_from_member {
                 self.options.diagnostics.set_state(State::Connected);
@@ -426,13 +446,16 @@ impl Transport {
             }
             response => response?,
         };
-        let body = read(response.into_body()).await?;
-        let document: Value = serde_json::from_slice(&body).map_err(unexpected)?;
-        Ok(parse(&document["token"])?)
+        let body = read(&mut response.into_body()).await?;
+        let document: Value = serde_json::from_slice(&body).unwrap_or_default();
+        let token = document["token"].as_str().map(str::to_owned);
+        token.ok_or_else(|| {
+            Failure::broken("the login returned no token; a proxy may have answered")
+        })
     }
 }
 
-async fn read(body: Incoming) -> Result<Bytes, Failure> {
+async fn read(body: &mut Incoming) -> Result<Bytes, Failure> {
     Ok(body.collect().await.map_err(Failure::broken)?.to_bytes())
 }
 

@@ -9,7 +9,7 @@ use http::Method;
 
 use crate::{Builder, Error, Quorate};
 
-const SUCCESS: &str = "HTTP/1.1 204 No Content\r\n\r\n";
+const SUCCESS: &str = "HTTP/1.1 204 No Content\r\nrevision: 1\r\n\r\n";
 /// Stands for a connection that closes without a response.
 const LOST: &str = "";
 
@@ -69,6 +69,7 @@ async fn kv_write_is_retried_only_after_definite_rejection() {
     };
     for (response, is_unknown) in [
         (LOST.into(), true),
+        ("HTTP/1.1 204 No Content\r\n\r\n".into(), true),
         ("HTTP/1.1 502 Bad Gateway\r\n\r\n".into(), true),
         (problem(r#""retryable":true,"outcome":"unknown""#), true),
         (problem(r#""retryable":false,"outcome":"unknown""#), true),
