@@ -18,7 +18,7 @@ const longest = time.Duration(math.MaxInt64)
 func TestLongestDurationsWork(t *testing.T) {
 	ctx := t.Context()
 	member := quoratetest.Start(t)
-	q := member.Client(quorate.WithTTL(longest), quorate.WithTimeout(longest),
+	q := member.Client(quorate.WithTimeout(longest),
 		quorate.WithErrorHook(func(err error) { t.Error(err) }))
 	get := func(path string) string { return string(must(q.Request(ctx, "GET", path, nil, nil)).Body) }
 
@@ -57,12 +57,14 @@ func TestLongestDurationsWork(t *testing.T) {
 // Shortening these would make something happen earlier than the caller asked for.
 func TestMemberRejectsLongestDurationsThatItEnforces(t *testing.T) {
 	ctx := t.Context()
-	q := quoratetest.Start(t).Client()
+	member := quoratetest.Start(t)
+	q := member.Client()
 	errorOf := func(_ any, err error) error { return err }
 	rollOut := func(plan quorate.RolloutPlan) error {
 		return errorOf(q.Publish(ctx, "shop/prod", map[string]any{"size": 1}, quorate.Rollout(plan)))
 	}
 	for option, err := range map[string]error{
+		"WithTTL":     errorOf(member.Client(quorate.WithTTL(longest)).Lock(ctx, "x")),
 		"Delay":       errorOf(q.Queue("jobs").Send(ctx, nil, quorate.Delay(longest))),
 		"ExpireAfter": errorOf(q.KV().Put(ctx, "x", nil, quorate.ExpireAfter(longest))),
 		"BarrierTTL":  q.Barrier("x", quorate.BarrierTTL(longest)).Arrive(ctx, "a", 1),

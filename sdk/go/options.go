@@ -10,10 +10,7 @@ import (
 	"time"
 )
 
-const (
-	inOrderVariable = "QUORATE_ENDPOINTS_IN_ORDER"
-	maxTTL          = 365 * 24 * time.Hour // the longest that a member accepts
-)
+const inOrderVariable = "QUORATE_ENDPOINTS_IN_ORDER"
 
 // Option overrides one of the defaults that [New] uses.
 type Option func(*clientOptions)
@@ -158,14 +155,13 @@ func WithTransport(transport http.RoundTripper) Option {
 	return func(o *clientOptions) { o.roundTripper = transport }
 }
 
-// WithTTL sets how long a session lives after its last keepalive. The default is 30 seconds, and
-// anything longer than a year counts as a year.
+// WithTTL sets how long a session lives after its last keepalive. The default is 30 seconds.
 //
 // A crashed process keeps its locks for at most one TTL. A holder loses its locks once two thirds
 // of the TTL have passed since it sent its last confirmed keepalive. This means that it can survive
 // an outage lasting a third of the TTL.
 func WithTTL(ttl time.Duration) Option {
-	return func(o *clientOptions) { o.ttl = min(ttl, maxTTL) }
+	return func(o *clientOptions) { o.ttl = ttl }
 }
 
 // WithTimeout sets the timeout for calls that don't wait for other clients. The default is 30

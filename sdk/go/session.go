@@ -49,8 +49,10 @@ type session struct {
 	renewalDue   chan struct{}
 	streamWanted chan struct{} // signaled by a waiting or long-held claim
 	scanWanted   chan struct{} // signaled when someone else holds a lock that we want
-	renewed      chan struct{} // notifies the stream of a keepalive
-	listed       chan struct{} // notifies releaseStrays of a keepalive
+
+	openingFailure atomic.Pointer[failure] // why the last attempt to open the session failed
+	renewed        chan struct{}           // notifies the stream of a keepalive
+	listed         chan struct{}           // notifies releaseStrays of a keepalive
 
 	// The fields below are guarded by the client's mutex.
 	lease      lease
@@ -140,7 +142,11 @@ func (s *session) awaitOpening(ctx context.Context) error {
 			notify(s.skipBackoff)
 		}
 	}
-	return await(ctx, s.opened)
+	err := await(ctx, s.opened)
+	if last := s.openingFailure.Load(); last != nil && errors.Is(err, ErrUnavailable) {
+		return endOfRetries(ctx, last.error)
+	}
+	return err
 }
 
 // do sends a request that depends on the session. If the session ends, it returns the cause.
@@ -288,6 +294,7 @@ func (s *session) open() error {
 	}
 	opening := s.opening()
 	opening.skipBackoff = s.skipBackoff
+	opening.update = func(r *request) { s.openingFailure.Store(new(r.lastFailure)) }
 	if err := s.client.transport.fetch(s.ctx, opening, &opened); err != nil {
 		return err
 	}

@@ -32,8 +32,9 @@ def test_no_call_succeeds_without_a_member(each_program, connect, new_proxy):
                 # Anything else would claim to know something about the cluster.
                 assert event["error"] in ("Unavailable", "Problem"), case
                 assert not event.get("code"), case
-                if status == 200 and command == "kv_delete":
-                    assert event["outcome_unknown"] and "Revision" in event["message"]
+                if status < 300:
+                    assert "Revision" in event["message"], case
+                    assert event["outcome_unknown"] or command != "kv_delete"
             for call, command, success in streams:
                 assert not call.unread(success), (command, status, page)
             assert not proxy.matching("maintenance")

@@ -394,7 +394,7 @@ public interface Quorate extends AutoCloseable {
     Builder name(String name);
 
     /**
-     * Sets how long a session lasts after its last keepalive, up to a year. Defaults to 30 seconds.
+     * Sets how long a session lasts after its last keepalive. Defaults to 30 seconds.
      *
      * <p>A process that crashes keeps its locks for up to this long, unless you set {@link
      * #sessionDir}. A running holder loses its locks once two thirds of the TTL have passed since

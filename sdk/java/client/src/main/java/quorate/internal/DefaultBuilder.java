@@ -18,9 +18,6 @@ import quorate.Quorate;
  * Quorate#builder()}.
  */
 public final class DefaultBuilder implements Quorate.Builder {
-  /** The longest TTL that members accept. */
-  private static final Duration TTL_MAX = Duration.ofDays(365);
-
   private final Map<String, String> environment;
   private String endpoints;
   private boolean endpointsInOrder;
@@ -96,7 +93,7 @@ public final class DefaultBuilder implements Quorate.Builder {
 
   @Override
   public Quorate.Builder ttl(Duration ttl) {
-    this.ttl = Arguments.positive(ttl, "ttl").compareTo(TTL_MAX) > 0 ? TTL_MAX : ttl;
+    this.ttl = Arguments.positive(ttl, "ttl");
     return this;
   }
 

@@ -29,7 +29,7 @@ class LongDurationTest extends MemberFixture {
   private static final Duration FOREVER = ChronoUnit.FOREVER.getDuration();
 
   @Test
-  void clientTimeoutTtlAndDrain() {
+  void clientTimeoutAndDrain() {
     Quorate patient = newPatientClient();
     patient.kv().put(namespace, new byte[1]);
     assertEquals(1, patient.counter("hits").add(1));
@@ -138,7 +138,15 @@ class LongDurationTest extends MemberFixture {
     client.publish("shop/prod", Map.of("size", 2), PublishOptions.DEFAULT.withRollout(rollout));
   }
 
+  @Test
+  void memberRejectsSessionTtl() {
+    try (Quorate immortal = MEMBER.builder().namespace(namespace).ttl(FOREVER).build()) {
+      String detail = assertThrows(ProblemException.class, () -> immortal.lock("job")).detail();
+      assertTrue(detail.contains("must be"), detail);
+    }
+  }
+
   private Quorate newPatientClient() {
-    return MEMBER.builder().namespace(namespace).ttl(FOREVER).timeout(FOREVER).build();
+    return MEMBER.builder().namespace(namespace).timeout(FOREVER).build();
   }
 }
