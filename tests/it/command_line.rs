@@ -346,7 +346,8 @@ fn unparsable_response_is_reported() {
     for (kind, body) in [("application/json", &*deep), ("text/html", "<p>Log in")] {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("an address").to_string();
-        let response = format!("HTTP/1.0 200 OK\r\ncontent-type: {kind}\r\n\r\n{body}");
+        let response =
+            format!("HTTP/1.0 200 OK\r\nrevision: 1\r\ncontent-type: {kind}\r\n\r\n{body}");
         let server = std::thread::spawn(move || {
             let (mut connection, _) = listener.accept().expect("a connection");
             let mut lines = BufReader::new(&connection).lines();

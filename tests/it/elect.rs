@@ -206,6 +206,31 @@ async fn unlock_removes_a_leader_only_when_asked_to() {
     fails_with("unlock --election db", "leave out --election").await;
 }
 
+#[tokio::test]
+async fn name_that_an_etcd_client_holds_is_refused() {
+    let (_dir, data) = fresh();
+    let server = Server::start(&data, &[]);
+    let succeeds = async |words| {
+        let output = run(&server, words).await;
+        assert!(output.status.success(), "{words}: {output:?}");
+    };
+    let mut rival = Wrapper::start(&mut quorate(&server, "lock --raw jobs/nightly"));
+    rival.line().await.expect("its key");
+    let output = run(&server, "lock jobs/nightly -- echo ran").await;
+    assert_eq!(output.status.code(), Some(125), "{output:?}");
+    assert!(output.stdout.is_empty(), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("--raw"));
+
+    // Neither a lock further down nor a service's registration is a rival.
+    let mut service = Wrapper::start(&mut quorate(&server, "elect --raw workers 10.0.0.1"));
+    service.line().await.expect("its key");
+    succeeds("lock workers -- true").await;
+    succeeds("lock jobs -- true").await;
+    kill_process(rival.pid(), Signal::TERM).expect("a process");
+    rival.process.wait().await.expect("an end");
+    succeeds("lock jobs/nightly --wait 0s -- true").await;
+}
+
 /// The cases run concurrently, because each has to use up the check's 10-second tolerance.
 #[tokio::test]
 async fn unhealthy_leader_is_replaced() {

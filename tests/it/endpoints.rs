@@ -65,7 +65,7 @@ fn member_responding(status: u16, body: &Value) -> String {
     let body = body.to_string();
     let response = format!(
         "HTTP/1.1 {status} -\r\ncontent-type: application/{kind}\r\ncontent-length: {}\r\n\
-         connection: close\r\n\r\n{body}",
+         revision: 1\r\nconnection: close\r\n\r\n{body}",
         body.len()
     );
     listen(move |mut client| {
@@ -128,6 +128,42 @@ fn endpoints_are_tried_in_order_when_the_variable_says_so() {
         run("true").fails_with("first");
     }
     run("yes").fails_with("must be true or false");
+}
+
+#[test]
+fn frozen_first_endpoint_fails_no_repeatable_command() {
+    let (dir, data) = fresh();
+    let server = Server::start(&data, &[]);
+    let frozen = listen(|mut client| client.read_to_end(&mut Vec::new()).map(drop));
+    let run = |endpoints: &str, words: &str| {
+        let mut command = quorate(dir.path(), &format!("--endpoints={endpoints} {words}"));
+        command.env("QUORATE_ENDPOINTS_IN_ORDER", "true").succeeds();
+    };
+    run(&server.url, "schedule set s @daily");
+    let both = format!("{frozen},{}", server.url);
+    thread::scope(|scope| {
+        for words in [
+            "queue send q x",
+            "schedule pause s",
+            "session end 1f",
+            "lock a --wait 0s -- true",
+        ] {
+            let (run, both) = (&run, &both);
+            scope.spawn(move || run(both, words));
+        }
+    });
+}
+
+#[test]
+fn longest_keepalive_durations_work() {
+    let (dir, data) = fresh();
+    let server = Server::start(&data, &[]);
+    let flags = "--keepalive-time=2562047788015215h --keepalive-timeout=2562047788015215h";
+    quorate(
+        dir.path(),
+        &format!("get k {flags} --endpoints={}", server.url),
+    )
+    .succeeds();
 }
 
 #[test]

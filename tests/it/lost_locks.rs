@@ -92,7 +92,7 @@ async fn lock_without_command_exits_before_next_holder_starts() {
         let status = holder.try_wait().expect("a child");
         assert!(status.is_some_and(|status| !status.success()), "{name:?}");
     };
-    let both = futures::future::join(check(&["job"]), check(&["--raw", "job"]));
+    let both = futures::future::join(check(&["job"]), check(&["--raw", "raw"]));
     timeout(TIMEOUT, both).await.expect("the locks pass on");
 }
 
@@ -101,7 +101,7 @@ async fn check_both_apis(outage: Outage) {
     let server = Server::start(&data, &[]);
     let both = futures::future::join(
         check_hand_off(&server, &["job"], outage),
-        check_hand_off(&server, &["--raw", "job"], outage),
+        check_hand_off(&server, &["--raw", "raw"], outage),
     );
     timeout(TIMEOUT, both).await.expect("the locks pass on");
     // Even if the network comes back in time, the loss must not look like a release.

@@ -178,7 +178,7 @@ fn program_is_terminated_before_next_holder_starts_when_wrapper_is_frozen() {
     let (_dir, data) = fresh();
     let server = Server::start(&data, &[]);
     let job = "trap '' TERM; echo ready $PPID $$; exec sleep 60";
-    let holders = ["lock job", "lock --raw job"].map(|lock| {
+    let holders = ["lock job", "lock --raw raw"].map(|lock| {
         let mut shell = Shell::wrap(&server, Place::Service, &format!("{lock} --ttl 6s"), job);
         let (_, program) = shell.ready();
         shell.signal(Signal::STOP);
@@ -197,7 +197,7 @@ fn keepalives_extend_watchdog_deadline() {
     let (_dir, data) = fresh();
     let server = Server::start(&data, &[]);
     // The first deadline comes after 4 seconds.
-    let holders = ["lock job --ttl 6s", "lock --raw job --ttl 6s"]
+    let holders = ["lock job --ttl 6s", "lock --raw raw --ttl 6s"]
         .map(|lock| Shell::wrap(&server, Place::Service, lock, "sleep 5; exit 7"));
     for mut shell in holders {
         assert_eq!(shell.status().code(), Some(7));
@@ -309,6 +309,11 @@ fn leftover_workers_are_terminated_but_daemons_are_not() {
     for (mut shell, lock, code) in holders {
         shell.read_until("left ");
         let [worker, daemon] = [" ", " ."].map(|end| pid(&shell.read_until(end)));
+        shell.read_until(&format!(
+            "terminating timeout (process {}),",
+            worker.as_raw_nonzero()
+        ));
+        shell.read_until("terminating sleep");
         assert_next_holder_is_alone(&server, lock, worker);
         assert_eq!(shell.status().code(), Some(code), "{lock}");
         assert!(is_running(daemon), "{lock}");

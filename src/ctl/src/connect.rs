@@ -18,6 +18,9 @@ const KEEPALIVE_TIME_MIN: Duration = Duration::from_secs(10);
 /// The ping timeout to use when the flag is zero. This is the same default as in Go's gRPC.
 const KEEPALIVE_TIMEOUT_DEFAULT: Duration = Duration::from_secs(20);
 
+/// HTTP/2 adds its keepalive durations to the current time, which panics if they're much longer.
+const CENTURY: Duration = Duration::from_hours(100 * 365 * 24);
+
 /// The request timeout for snapshots, which can take a long time.
 const UNHURRIED: Duration = Duration::from_secs(3600);
 
@@ -126,11 +129,11 @@ pub(crate) fn config(global: &Global, command: &Command) -> Result<Config, Exit>
         },
         keep_alive_time: match global.keepalive_time {
             Duration::ZERO => None,
-            time => Some(time.max(KEEPALIVE_TIME_MIN)),
+            time => Some(time.clamp(KEEPALIVE_TIME_MIN, CENTURY)),
         },
         keep_alive_timeout: match global.keepalive_timeout {
             Duration::ZERO => KEEPALIVE_TIMEOUT_DEFAULT,
-            timeout => timeout,
+            timeout => timeout.min(CENTURY),
         },
         request_bytes_max: or(global.max_request_bytes, default.request_bytes_max),
         response_bytes_max: or(global.max_recv_bytes, default.response_bytes_max),

@@ -111,6 +111,18 @@ impl ProcessTree {
         self.group().is_some() || self.processes().into_iter().any(exists)
     }
 
+    /// Returns the ID and name of each process. This only works on Linux.
+    pub(crate) fn names(&self) -> Vec<(Pid, String)> {
+        let name = |pid: Pid| {
+            let name = read(format!("/proc/{}/comm", pid.as_raw_nonzero())).ok()?;
+            Some((
+                pid,
+                String::from_utf8_lossy(name.trim_ascii_end()).into_owned(),
+            ))
+        };
+        self.processes().into_iter().filter_map(name).collect()
+    }
+
     /// Lists the processes with parents ahead of their children. If we signaled a child first, a
     /// script could see that step die and move on to the next one.
     fn processes(&self) -> Vec<Pid> {

@@ -192,7 +192,8 @@ impl Watchdog {
     async fn watch(&mut self, link: &mut Link, mut exits: unix::Signal, grace: Duration) {
         loop {
             self.reap(link).await;
-            if self.has_settled() {
+            if self.kill_at.is_none() && self.has_settled() {
+                self.name_leftovers();
                 self.stop(grace);
             }
             if let Some(kill_at) = self.kill_at {
@@ -252,6 +253,19 @@ impl Watchdog {
     fn has_settled(&self) -> bool {
         self.settles_at
             .is_some_and(|at| uptime() >= at || !self.tree.has_survivors())
+    }
+
+    fn name_leftovers(&self) {
+        for (pid, name) in self.tree.names() {
+            // `eprintln!` would panic if whoever read our output has exited.
+            let _ = writeln!(
+                stderr(),
+                "warning: terminating {} (process {}), which the command left running; use `wait` \
+                 to let it finish, or start it with `setsid` to let it outlive the lock",
+                printable::line(&name),
+                pid.as_raw_nonzero()
+            );
+        }
     }
 
     /// Returns `true` if the program is in the wrapper's process group and therefore gets terminal

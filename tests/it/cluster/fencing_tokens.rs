@@ -9,7 +9,7 @@ use etcd_client::request::put;
 use serde_json::{Value, json};
 use testkit::Poller;
 use testkit_process::http::{Reply, claim_id, exchange, request};
-use testkit_process::{Cluster, Outcome, Program, Server, client, fresh, quorate};
+use testkit_process::{Cluster, Condition, Outcome, Program, Server, client, fresh, quorate};
 
 /// Every revision that's derived from the clock is higher than this.
 const CLOCK_BASED: i64 = 1_000_000_000_000;
@@ -141,6 +141,117 @@ async fn tokens_jump_after_volume_rollback_but_not_after_rolling_restart() {
     assert!(write_fenced(&urls[0], "held", held).await < 300);
 }
 
+/// The member that was cut off still believes that the floor was raised.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tokens_jump_after_rollback_of_a_majority_while_one_member_was_frozen() {
+    if Program::chosen() == Program::Etcd {
+        return;
+    }
+    let mut cluster = Cluster::start(3, 0, &[]).await;
+    let urls = cluster.client_urls();
+    let snapshot =
+        |cluster: &Cluster, number: usize| cluster.members[number].data.with_extension("snapshot");
+    // The claim goes to the frozen member in one round, and to a restored one in the other.
+    for (round, via) in [0, 1].into_iter().enumerate() {
+        for (number, url) in urls.iter().enumerate() {
+            acquire(url, &format!("before{round}{number}")).await;
+        }
+        cluster.members[0].freeze();
+        // Otherwise, the leader would fill the frozen member's socket with the entries that we lose.
+        for number in 1..3 {
+            cluster.members[number].kill();
+            cluster.start_member(number);
+        }
+        acquire(&urls[1], &format!("kept{round}")).await;
+        for number in 1..3 {
+            cluster.members[number].freeze();
+            copy(&cluster.members[number].data, &snapshot(&cluster, number));
+            cluster.members[number].thaw();
+        }
+        let mut last = 0;
+        for lock in 0..20 {
+            last = acquire(&urls[1], &format!("lost{round}{lock}")).await;
+        }
+        for number in 1..3 {
+            cluster.members[number].kill();
+            let data = &cluster.members[number].data;
+            std::fs::remove_dir_all(data).expect("a directory");
+            std::fs::rename(snapshot(&cluster, number), data).expect("a snapshot");
+        }
+        (1..3).for_each(|number| cluster.start_member(number));
+        cluster.members[0].thaw();
+        let token = acquire(&urls[via], &format!("after{round}")).await;
+        assert!(token > last, "{token} after {last}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_crash_causes_no_jump() {
+    if Program::chosen() == Program::Etcd {
+        return;
+    }
+    let mut cluster = Cluster::start(3, 0, &[]).await;
+    let urls = cluster.client_urls();
+    let mut before = 0;
+    for (number, url) in urls.iter().enumerate() {
+        cluster.votes(number).await;
+        before = acquire(url, &format!("before{number}")).await;
+    }
+    let leader = cluster.leader().await;
+    cluster.members[leader].kill();
+    let after = acquire(&urls[(leader + 1) % 3], "after").await;
+    assert!(after - before < 100, "{after} after {before}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replica_that_only_reaches_the_leader_causes_no_jump() {
+    if Program::chosen() == Program::Etcd {
+        return;
+    }
+    let mut cluster = Cluster::start(2, 1, &[]).await;
+    cluster.flags.push("--vote=false".to_owned());
+    cluster.start_member(2);
+    let url = cluster.members[2].client_url.clone();
+    let first = acquire(&cluster.members[0].client_url, "first").await;
+    acquire(&url, "second").await;
+    let follower = 1 - cluster.leader_among(&[0, 1]).await;
+    cluster.network.set(2, follower, Condition::Cut);
+    for lock in ["a", "b"] {
+        // Let the replica's last poll expire.
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        let token = acquire(&url, lock).await;
+        assert!(token - first < 100, "{token} after {first}");
+    }
+}
+
+#[tokio::test]
+async fn etcd_clients_see_skipped_revisions_as_compacted() {
+    let (_dir, data) = fresh();
+    let server = Server::start(&data, &[]);
+    let written = client(&server.url).put(put("k", "v")).await.expect("a put");
+    let last = written.header.expect("a header").revision;
+    let floor = acquire(&server.url, "a").await - 1;
+
+    for (revision, is_lost) in [
+        (last, false),
+        (last + 1, true),
+        (floor - 1, true),
+        (floor, false),
+    ] {
+        let range = json!({"key": "aw==", "revision": revision});
+        let read = call(&server.url, "POST /v3/kv/range", "", &range).await;
+        let error = read.body["error"].as_str().unwrap_or_default();
+        assert_eq!(error.ends_with("has been compacted"), is_lost, "{read:?}");
+        let txn = json!({"success": [{"request_range": range}]});
+        succeed(&server.url, "POST /v3/kv/txn", &txn).await;
+    }
+
+    let watch = format!("watch k --rev {} --endpoints {}", last + 2, server.url);
+    quorate(&data, &watch).fails_with("has been compacted");
+    let compact = json!({"revision": last + 5});
+    succeed(&server.url, "POST /v3/kv/compaction", &compact).await;
+}
+
 /// The sessions that exist when a cluster is backed up.
 struct Backed {
     holder: String,
@@ -261,6 +372,27 @@ async fn restored_claims_only_block_their_locks() {
     let started = Instant::now();
     let server = Server::start(&restored, &[]);
     assert_superseded(&server.url, &backed, started).await;
+}
+
+#[tokio::test]
+async fn only_a_forced_close_ends_a_restored_session() {
+    let (dir, data) = fresh();
+    let server = Server::start(&data, &[]);
+    let claim = json!({"ttl": "10m"});
+    let claim = succeed(&server.url, "POST /v1/locks/a/claims", &claim).await;
+    let session = claim["session"].as_str().expect("a session");
+    let save = format!("snapshot save backup --endpoints {}", server.url);
+    quorate(dir.path(), &save).succeeds();
+    server.kill();
+    quorate(dir.path(), "snapshot restore backup --data-dir restored").succeeds();
+    let server = Server::start(&dir.path().join("restored"), &[]);
+
+    let end = format!("session end {session} --endpoints {}", server.url);
+    quorate(dir.path(), &end).fails_with("--force");
+    let lock = succeed(&server.url, "GET /v1/locks/a", &Value::Null).await;
+    assert_eq!(lock["holder"]["restored"], true);
+    quorate(dir.path(), &format!("{end} --force")).succeeds();
+    assert!(Some(acquire(&server.url, "a").await) > claim["token"].as_i64());
 }
 
 #[tokio::test]

@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::exit::{Exit, kind_of};
 use crate::flags::{Token, TokenCreate};
 use crate::printable;
-use crate::recipes::rest::{call, cell, get, parse, request, send_with_key, show, show_each};
+use crate::recipes::rest::{call, cell, delete_existing, get, parse, request, show, show_each};
 
 const MOVES_A_SERVICE: &str = "Warning: there are open sessions in the \"default\" namespace, \
      but this access token is for a different namespace. If you give the token to a running \
@@ -35,7 +35,7 @@ pub(crate) async fn run(context: &Context, task: &Token) -> Result<(), Exit> {
             let id: ServiceTokenId = id.parse().map_err(|_| {
                 Exit::bad_args("invalid token ID; run \"quorate token list\" to find the ID")
             })?;
-            send_with_key(request(context, Method::DELETE, &format!("tokens/{id}"))?).await?;
+            delete_existing(context, &format!("tokens/{id}")).await?;
             Ok(())
         }
     }

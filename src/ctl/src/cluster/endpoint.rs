@@ -7,6 +7,7 @@ use etcd_client::pb::alarm_request::AlarmAction;
 use etcd_client::pb::{AlarmRequest, AlarmType, MemberListRequest};
 use etcd_client::request::get;
 use etcd_client::{Client, Code, Error};
+use serde_json::Value;
 
 use crate::context::Context;
 use crate::etcd_message::{ANONYMOUS, has_message};
@@ -97,7 +98,8 @@ async fn health(context: &Context, endpoints: &[String]) -> Result<(), Exit> {
 async fn ill(client: &Client, sdk: Option<Result<Quorate, Exit>>) -> Option<String> {
     let http_error = match sdk {
         Some(Ok(sdk)) => match sdk.request(Method::GET, "/health").await {
-            Ok(_) => return None,
+            Ok(page) if page.json().is_ok_and(|it: Value| it["health"] == "true") => return None,
+            Ok(_) => Some("/health returned a page that isn't from a member".to_owned()),
             Err(error) => Some(error.to_string()),
         },
         Some(Err(exit)) => exit.text,

@@ -616,17 +616,17 @@ pub(crate) enum Schedule {
         /// Schedule name
         name: String,
     },
-    /// Create or update a schedule
+    /// Create or update a schedule, keeping any settings that you omit
     Set {
         /// Schedule name
         name: String,
         /// Five-field cron expression, quoted as a single argument, such as "0 3 * * *". See
         /// crontab(5)
         cron: String,
-        /// IANA time zone name, such as Europe/Berlin
-        #[arg(long, default_value = "UTC")]
-        time_zone: String,
-        /// Queue to send the messages to [default: the schedule's name]
+        /// IANA time zone name, such as Europe/Berlin [default for a new schedule: UTC]
+        #[arg(long)]
+        time_zone: Option<String>,
+        /// Queue to send the messages to [default for a new schedule: its name]
         #[arg(long)]
         queue: Option<String>,
     },
@@ -656,6 +656,9 @@ pub(crate) enum Session {
         /// Session IDs, as shown by "session list"
         #[arg(value_name = "ID", required = true, value_parser = session_id)]
         ids: Vec<String>,
+        /// Also close sessions that were restored from a backup. Requires root
+        #[arg(long)]
+        force: bool,
     },
 }
 

@@ -30,6 +30,7 @@ pub(crate) async fn campaign(
     let client = connect(context, flags.ttl).await?;
     let claims = Claims {
         client: &client,
+        lock: None,
         path: format!("elections/{}/candidates", escaped(name)),
     };
     let mut hold = Hold::new(

@@ -22,6 +22,7 @@ use crate::context::{Context, build};
 use crate::exit::{Exit, held_by};
 use crate::interrupts::Interrupts;
 use crate::namespace::{Namespace, namespace_flag};
+use crate::recipes::etcdctl_rival;
 use crate::recipes::rest::{escaped, parse, send};
 use crate::recipes::role::{Role, variables};
 use crate::session_deletion::SessionDeletion;
@@ -49,6 +50,7 @@ pub(crate) async fn lock(
     let client = connect(context, ttl_secs).await?;
     let claims = Claims {
         client: &client,
+        lock: Some(name),
         path: format!("locks/{}/claims", escaped(name)),
     };
     let leftovers = Leftovers::EndExceptDaemons;
@@ -153,6 +155,8 @@ pub(crate) async fn unless_lost(
 /// The claims on one lock, or the candidacies in one election.
 pub(super) struct Claims<'a> {
     pub(super) client: &'a Quorate,
+    /// The lock's name, or `None` for an election.
+    pub(super) lock: Option<&'a str>,
     /// The path of the collection, relative to the namespace.
     pub(super) path: String,
 }
@@ -215,6 +219,17 @@ impl<'a> Hold<'a> {
         })
     }
 
+    async fn check_rivals(&self, held: &Held) -> Result<(), Exit> {
+        let Some(name) = self.claims.lock else {
+            return Ok(());
+        };
+        let config = &self.context.config;
+        let has_login = config.user.is_some() || config.token.is_some() || config.tls.is_some();
+        etcdctl_rival::check(self.claims.client, name, has_login).await?;
+        // The check may have taken longer than the lock had left.
+        Ok(held.check()?)
+    }
+
     /// Acquires the lock or leadership, and holds it while the command runs or, without a command,
     /// until a signal arrives. `--wait` counts from `began`.
     pub(super) async fn once(
@@ -227,6 +242,10 @@ impl<'a> Hold<'a> {
             held = wait(self.context, acquire, began) => held?,
             result = self.interrupted() => return result,
         };
+        if let Err(exit) = self.check_rivals(&held).await {
+            let _ = held.release().await;
+            return Err(exit);
+        }
         self.namespace = model::namespace_of(held.key().as_bytes())
             .map(|(name, _)| String::from_utf8_lossy(name).into_owned());
         self.role.send_replace(Role::Holder(held.grant()));

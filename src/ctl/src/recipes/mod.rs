@@ -4,6 +4,7 @@
 pub(crate) mod barrier;
 pub(crate) mod config;
 pub(crate) mod election;
+mod etcdctl_rival;
 pub(crate) mod history;
 mod leader_health;
 pub(crate) mod lock;

@@ -24,7 +24,7 @@ use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::{Queue, Take};
 use crate::recipes::rest::{
-    Document, call, escaped, list, parse, plain, request, send, send_with_key, show, show_each,
+    Document, call, delete_existing, escaped, list, parse, plain, request, send, show, show_each,
 };
 use crate::watchdog_link::Program;
 
@@ -214,8 +214,7 @@ fn millis(field: Option<u64>) -> Duration {
 
 async fn done(context: &Context, queue: &str, claim: &str) -> Result<(), Exit> {
     let path = format!("queues/{}/claims/{}", escaped(queue), escaped(claim));
-    send_with_key(request(context, Method::DELETE, &path)?).await?;
-    Ok(())
+    delete_existing(context, &path).await
 }
 
 async fn nack(context: &Context, queue: &str, claim: &str, body: Value) -> Result<(), Exit> {

@@ -307,11 +307,13 @@ pub(crate) async fn get_from<T: DeserializeOwned>(
 
 /// Builds a request for `path`, which is relative to the namespace.
 pub(crate) fn request(context: &Context, method: Method, path: &str) -> Result<RawRequest, Exit> {
-    let request = context.sdk()?.request(method.clone(), path);
-    if method == Method::GET {
-        return Ok(request);
-    }
-    // Give each attempt at a write the full timeout. If we retried a slow write, the retry would
-    // see the effect of the first attempt and report a conflict.
-    Ok(request.attempt_timeout(context.config.request_timeout))
+    Ok(context.sdk()?.request(method, path))
+}
+
+/// Deletes something whose absence is an error. The first attempt gets the whole timeout, since a
+/// retry would find that a slow first attempt had already deleted it.
+pub(crate) async fn delete_existing(context: &Context, path: &str) -> Result<(), Exit> {
+    let request = request(context, Method::DELETE, path)?;
+    send_with_key(request.attempt_timeout(context.config.request_timeout)).await?;
+    Ok(())
 }

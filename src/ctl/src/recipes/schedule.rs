@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::context::Context;
 use crate::exit::Exit;
 use crate::flags::Schedule;
-use crate::recipes::rest::{call, escaped, list, request, send_with_key, show, show_each};
+use crate::recipes::rest::{call, escaped, get, list, request, send_with_key, show, show_each};
 
 pub(crate) async fn run(context: &Context, task: &Schedule) -> Result<(), Exit> {
     let path = |name: &str| format!("schedules/{}", escaped(name));
@@ -21,10 +21,16 @@ pub(crate) async fn run(context: &Context, task: &Schedule) -> Result<(), Exit> 
             time_zone,
             queue,
         } => {
-            let mut body = json!({ "cron": cron, "time_zone": time_zone });
-            if let Some(queue) = queue {
-                body["queue"] = json!(queue);
-            }
+            let known = match get::<ScheduleDocument>(context, &path(name)).await {
+                Err(exit) if exit.is_absent() => None,
+                known => Some(known?),
+            };
+            let known = known.as_ref();
+            let body = json!({
+                "cron": cron,
+                "time_zone": time_zone.as_ref().or(known.map(|known| &known.time_zone)),
+                "queue": queue.as_ref().or(known.map(|known| &known.queue)),
+            });
             send_with_key(request(context, Method::PUT, &path(name))?.json(&body)).await?
         }
         Schedule::Pause { name } => pause(context, &path(name), true).await?,

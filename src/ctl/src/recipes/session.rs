@@ -12,9 +12,11 @@ use crate::recipes::rest::{cell, list, list_item, request, send_with_key, show_e
 pub(crate) async fn run(context: &Context, task: &Session) -> Result<(), Exit> {
     match task {
         Session::List => show_each(context, list(context, "sessions").await?, line),
-        Session::End { ids } => {
+        Session::End { ids, force } => {
+            let query = if *force { "?force=true" } else { "" };
             for id in ids {
-                send_with_key(request(context, Method::DELETE, &format!("sessions/{id}"))?).await?;
+                let path = format!("sessions/{id}{query}");
+                send_with_key(request(context, Method::DELETE, &path)?).await?;
             }
             Ok(())
         }

@@ -4,12 +4,13 @@
 //! The remaining tests cover value types and output.
 
 use std::io::{BufRead, BufReader, Write, copy, sink};
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 use std::thread;
 use std::time::Duration;
 
 use client::Method;
 use etcd_client::Config;
+use futures::future::join_all;
 use rest_model::{ClientDocument, FoundResource, ItemDocument, ListedRelease, PatchOperation};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -105,34 +106,81 @@ async fn newest(config: &Config) -> Value {
         .take()
 }
 
-/// Returns the settings for a proxy that answers one request with `status` and a web page.
-fn proxy_page(status: u16) -> Config {
+/// Returns the settings for a proxy that answers every request with `status` and `page`.
+fn proxy_page(status: u16, page: &'static str) -> Config {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let config = Config::at([listener.local_addr().unwrap().to_string()]);
-    thread::spawn(move || {
-        let (mut stream, _) = listener.accept().unwrap();
-        let mut lines = BufReader::new(&stream).lines();
-        while !lines.next().unwrap().unwrap().is_empty() {}
-        let page = format!("HTTP/1.1 {status} Proxy\r\ncontent-length: 6\r\n\r\n<html>");
-        stream.write_all(page.as_bytes()).unwrap();
+    let config = Config {
+        request_timeout: Duration::from_secs(1),
+        ..Config::at([listener.local_addr().unwrap().to_string()])
+    };
+    let answer = move |mut stream: TcpStream| {
+        let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+        lines.take_while(|line| !line.is_empty()).for_each(drop);
+        let head = format!("HTTP/1.1 {status} Proxy\r\nconnection: close");
+        let _ = write!(
+            stream,
+            "{head}\r\ncontent-length: {}\r\n\r\n{page}",
+            page.len()
+        );
         drop(copy(&mut stream, &mut sink()));
+    };
+    thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            thread::spawn(move || answer(stream));
+        }
     });
     config
 }
 
 #[tokio::test]
 async fn proxy_page_is_neither_success_nor_a_missing_resource() {
-    for (status, line) in [
-        (200, "quorate barrier wait b"),
-        (
-            200,
-            "quorate barrier arrive b --party p --count 1 --no-wait",
-        ),
-        (200, "quorate barrier abort b --reason r"),
-        (404, "quorate barrier wait b"),
-        (409, "quorate queue send q m"),
+    let mut runs = Vec::new();
+    for line in [
+        "quorate barrier wait b --wait 0s",
+        "quorate barrier arrive b --party p --count 1 --no-wait",
+        "quorate barrier abort b --reason r",
+        "quorate queue send q m",
+        "quorate schedule delete s",
+        "quorate session end 1f",
+        "quorate endpoint health",
     ] {
-        assert_eq!(run(&proxy_page(status), line).await, Err(1), "{line}");
+        for (status, page) in [
+            (200, "<html>"),
+            (200, "{}"),
+            (204, ""),
+            (404, "{}"),
+            (409, ""),
+        ] {
+            runs.push(async move {
+                let result = run(&proxy_page(status, page), line).await;
+                assert_eq!(result, Err(1), "{line}: {status} {page}");
+            });
+        }
+    }
+    join_all(runs).await;
+}
+
+#[tokio::test]
+async fn schedule_set_keeps_the_settings_that_it_omits() {
+    let member = Member::start().await;
+    let config = Config::at([member.address.to_string()]);
+    for (line, expected) in [
+        (
+            "set s 0\t3\t*\t*\t* --time-zone Asia/Tokyo --queue jobs",
+            json!(["Asia/Tokyo", "jobs", false]),
+        ),
+        ("pause s", json!(["Asia/Tokyo", "jobs", true])),
+        ("set s 0\t4\t*\t*\t*", json!(["Asia/Tokyo", "jobs", true])),
+        (
+            "set s 0\t5\t*\t*\t* --time-zone UTC",
+            json!(["UTC", "jobs", true]),
+        ),
+    ] {
+        let line = format!("quorate schedule {line}");
+        assert_eq!(run(&config, &line).await, Ok(()), "{line}");
+        let found = send_request(&config, Method::GET, "schedules/s", Value::Null).await;
+        let settings = json!([found["time_zone"], found["queue"], found["paused"]]);
+        assert_eq!(settings, expected, "{line}");
     }
 }
 
