@@ -7,8 +7,8 @@ import unittest
 from pathlib import Path
 
 GUIDE = (Path(__file__).resolve().parents[2] / "docs/recipes/fencing.md").read_text()
-SETUP, TRANSACTION = GUIDE.split("```sql\n")[1].split("```")[0].split("BEGIN;")
-FENCE = "BEGIN;" + TRANSACTION.split("COMMIT;")[0]
+SETUP, TRANSACTION = (part.split("```")[0] for part in GUIDE.split("```sql\n")[1:])
+FENCE = TRANSACTION.split("COMMIT;")[0]
 PSQL = ["psql", "--no-psqlrc", "--no-align", "--tuples-only", "--set=ON_ERROR_STOP=1"]
 OLD, NEW = 99_999_999_999_999, 100_000_000_000_000
 
@@ -26,7 +26,12 @@ def run(sql):
 
 
 def is_accepted(token, lock="my-job"):
-    return "INSERT 0 1" in run(fence(token, lock) + "COMMIT;")
+    sql = fence(token, lock) + "COMMIT;"
+    done = subprocess.run(
+        PSQL, input=sql, capture_output=True, text=True, timeout=60, check=False
+    )
+    assert done.returncode == 0 or "is stale for lock" in done.stderr, done.stderr
+    return done.returncode == 0
 
 
 def until(condition):
@@ -46,7 +51,8 @@ def send(holder, sql):
 class Fencing(unittest.TestCase):
     def setUp(self):
         run(
-            f"DROP TABLE IF EXISTS fences, data; CREATE TABLE data (value TEXT); {SETUP}"
+            "DROP TABLE IF EXISTS fences, data; DROP FUNCTION IF EXISTS fence;"
+            f"CREATE TABLE data (value TEXT); {SETUP}"
         )
 
     def begin(self, token, lock="my-job"):
@@ -91,9 +97,18 @@ class Fencing(unittest.TestCase):
         self.assertTrue(is_accepted(OLD))
         self.assert_superseded(self.freeze())
 
-    def test_stale_holder_frozen_before_it_rolls_back(self):
+    def test_stale_holder_that_ignores_the_error_commits_nothing(self):
         self.assertTrue(is_accepted(NEW))
-        self.assert_superseded(self.freeze())
+        write = "INSERT INTO data VALUES ('stale'); COMMIT;"
+        run(f"\\set ON_ERROR_STOP 0\n{fence(OLD)} {write}")
+        self.assertEqual(run("SELECT count(*) FROM data"), "0")
+
+    def test_stale_holder_frozen_before_it_rolls_back_blocks_nobody(self):
+        self.assertTrue(is_accepted(NEW))
+        with subprocess.Popen(PSQL, stdin=subprocess.PIPE, text=True) as stale:
+            send(stale, f"\\set ON_ERROR_STOP 0\n{fence(OLD)}")
+            until("state = 'idle in transaction (aborted)'")
+            self.assertTrue(is_accepted(NEW))
 
     def test_holder_frozen_during_a_slow_statement(self):
         self.assert_superseded(
@@ -119,7 +134,7 @@ class Fencing(unittest.TestCase):
         self.assertEqual(run("SELECT * FROM data"), "my-job-2")
 
     def test_stale_and_equal_tokens_wait_for_the_current_holder(self):
-        for token, changed in (OLD, "INSERT 0 0"), (NEW, "INSERT 0 1"):
+        for token, is_current in (OLD, False), (NEW, True):
             current = self.begin(NEW)
             with subprocess.Popen(
                 PSQL, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
@@ -128,7 +143,8 @@ class Fencing(unittest.TestCase):
                 until("cardinality(pg_blocking_pids(pid)) > 0")
                 current.communicate("COMMIT;", timeout=60)
                 self.assertEqual(current.returncode, 0)
-                self.assertIn(changed, second.communicate(timeout=60)[0])
+                second.communicate(timeout=60)
+                self.assertEqual(second.returncode == 0, is_current)
 
 
 if __name__ == "__main__":
