@@ -18,9 +18,10 @@ pub(super) const STREAM_TYPE: &str = "application/x-ndjson";
 
 /// What a successful response to a request looks like.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Expected {
+pub(super) enum Expected<'a> {
     Call,
-    Stream,
+    /// A stream of events from this path.
+    Stream(&'a str),
     /// The request is outside `/v1`, where members don't mark their responses.
     Other,
 }
@@ -30,7 +31,7 @@ pub(super) fn is_error(status: StatusCode) -> bool {
     !status.is_success() && status != StatusCode::NOT_MODIFIED
 }
 
-pub(super) fn classify(expected: Expected, head: &Parts, body: &[u8]) -> Result<(), Failure> {
+pub(super) fn classify(expected: Expected<'_>, head: &Parts, body: &[u8]) -> Result<(), Failure> {
     if is_error(head.status) {
         return Err(classify_error(head, body));
     }
@@ -43,8 +44,10 @@ pub(super) fn classify(expected: Expected, head: &Parts, body: &[u8]) -> Result<
             head.status.as_u16()
         )));
     }
-    if expected == Expected::Stream && !has_type(head, STREAM_TYPE) {
-        return Err(Error::invalid("the response is not an event stream").into());
+    if let Expected::Stream(path) = expected
+        && !has_type(head, STREAM_TYPE)
+    {
+        return Err(Error::invalid(format!("{path} is not an event stream")).into());
     }
     Ok(())
 }

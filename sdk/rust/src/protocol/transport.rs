@@ -277,7 +277,7 @@ impl Transport {
         }
         let (head, mut body) = result.map_err(Failure::broken)?.into_parts();
         let expected = if request.is_stream {
-            Expected::Stream
+            Expected::Stream(&path)
         } else if path.starts_with("/v1/") {
             Expected::Call
         } else {

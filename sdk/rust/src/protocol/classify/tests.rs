@@ -22,7 +22,7 @@ fn responses_match_shared_table() {
     for case in cases("responses") {
         let expected = match case["request"].as_str().unwrap() {
             "call" => Expected::Call,
-            "stream" => Expected::Stream,
+            "stream" => Expected::Stream("/v1/watch"),
             _ => Expected::Other,
         };
         let status = u16::try_from(case["status"].as_u64().unwrap()).unwrap();
