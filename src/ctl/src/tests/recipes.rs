@@ -153,7 +153,10 @@ async fn proxy_page_is_neither_success_nor_a_missing_resource() {
         ] {
             runs.push(async move {
                 let result = run(&proxy_page(status, page), line).await;
-                assert_eq!(result, Err(1), "{line}: {status} {page}");
+                // A wait keeps trying until it times out, as it does when no member is reachable.
+                let times_out = line.contains("barrier wait") && status < 300;
+                let expected = if times_out { 124 } else { 1 };
+                assert_eq!(result, Err(expected), "{line}: {status} {page}");
             });
         }
     }
