@@ -59,8 +59,10 @@ def test_only_immediate_handshake_close_triggers_failover(
         states = [event["state"] for event in client.opening.unread("state")]
         has_moved = "suspended" in states
         is_served = ends[0]["is"] == "counter"
+        outcomes[client.driver.sdk] = relay.has_shed, ends[0], states
         return relay.has_shed and is_served and has_moved == (seconds == 0)
 
+    outcomes = {}
     for seconds in (1, 0):
         left = programs
         for _ in range(TRIES):
@@ -74,4 +76,6 @@ def test_only_immediate_handshake_close_triggers_failover(
                 for program in left
                 if not has_expected_outcome(*sessions[program], calls[program], seconds)
             ]
-        assert not [program.name for program in left], f"a close after {seconds} s"
+        assert not left, (
+            f"a close after {seconds} s: {[outcomes[p.name] for p in left]}"
+        )
