@@ -51,6 +51,8 @@ def main(previous: str, program: str) -> None:
             upgrade(cluster, [first] if leader == "new" else others, program)
             move_leader(cluster, first)
 
+            old, new = (others[0], first) if leader == "new" else (first, others[0])
+            repeat_claim(old, new)
             client = Client(first if via == leader else others[0])
             send_everything(write.Recorder(client))
             compare(cluster)
@@ -81,6 +83,23 @@ def move_leader(cluster: Cluster, member: Member) -> None:
         return leader is member
 
     eventually(has_moved, f"{member.name} to become the leader")
+
+
+def repeat_claim(old: Member, new: Member) -> None:
+    """Check that an old member rejects a repeated claim without harming it."""
+    path = "/v1/locks/repeated/claims/0b7c5a1e-93d4-4f6b-8a20-5e1f7c3d9b42"
+    for member, method, expected in [
+        (old, "PUT", 400),
+        (new, "PUT", 201),
+        (old, "PUT", 400),
+        (old, "DELETE", 400),
+        (new, "PUT", 200),
+        (new, "DELETE", 204),
+    ]:
+        body = {"ttl": "10m"} if method == "PUT" else None
+        status, text = member.fetch(method, path, body)
+        if status != expected:
+            raise Failure(f"{method} at {member.name} returned {status} {text}")
 
 
 def send_everything(data: write.Recorder) -> None:

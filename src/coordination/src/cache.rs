@@ -1,5 +1,5 @@
 //! Caches what's costly to derive and the same for many clients: a release's parsed form (including
-//! compiled flags), documents, and events.
+//! compiled flags), documents, events, and whether a claim has been granted.
 //!
 //! Entries never need to be invalidated. Each key includes the revision that its value comes from,
 //! and every request first reads that revision from the store with the caller's permissions. A
@@ -44,6 +44,8 @@ pub(crate) enum Key {
     Event(String),
     /// An event that describes the keys under a prefix at a revision, in the named format.
     State(Bytes, Revision, &'static str),
+    /// The fact that the claim with this key and create revision has been granted.
+    Granted(Bytes, Revision),
     /// A hint: the release that was last loaded for the set with this prefix.
     LastLoaded(Bytes),
     /// A hint: the content that this member is proposing for the set with this prefix.
@@ -110,6 +112,16 @@ impl Cache {
         pending.get_or_try_init(insert).await.cloned().map(downcast)
     }
 
+    /// Records a fact that has no value.
+    pub(crate) fn add_fact(&self, key: Key) {
+        let (value, bytes) = (Arc::new(()), 0);
+        self.entries.lock().insert(key, Entry { value, bytes });
+    }
+
+    pub(crate) fn has_fact(&self, key: &Key) -> bool {
+        self.get(key).is_some()
+    }
+
     /// Makes `value` the hint for `key`, without keeping it alive.
     pub(crate) fn set_hint<T: Any + Send + Sync>(&self, key: Key, value: &Arc<T>) {
         let entry = Entry {
@@ -138,6 +150,7 @@ impl Weighter<Key, Entry> for ByMemory {
         let key_bytes = match key {
             Key::Release(key, _)
             | Key::State(key, ..)
+            | Key::Granted(key, _)
             | Key::LastLoaded(key)
             | Key::Proposed(key) => key.len(),
             Key::Document(text) | Key::Event(text) => text.capacity(),

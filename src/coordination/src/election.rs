@@ -12,7 +12,7 @@ use recipes::election::{Campaign, ValueMetadata};
 use recipes::lock::{ClaimId, ClaimTarget, Suffix, Unlock, WithdrawExtent};
 
 use crate::coordinator::Coordinator;
-use crate::lock::acquire::{WaitOptions, claim_mutex};
+use crate::lock::acquire::{ClaimProposal, WaitOptions, submit};
 use crate::lock::outcome::ClaimOutcome;
 use crate::session::open::{SessionRequest, resolve};
 
@@ -75,6 +75,7 @@ pub async fn campaign(
         keep_position,
         opens_session: session.opens_session(),
     };
+    let repeated = session.repeated().cloned();
     let campaign = Campaign {
         prefix: prefix.clone(),
         session: resolve(coordinator, session)?,
@@ -82,16 +83,8 @@ pub async fn campaign(
         value,
         about,
     };
-    Box::pin(claim_mutex(
-        coordinator,
-        identity,
-        prefix,
-        suffix,
-        campaign,
-        extent,
-        options,
-    ))
-    .await
+    let proposal = ClaimProposal::mutex(prefix, suffix, campaign, extent);
+    Box::pin(submit(coordinator, identity, proposal, repeated, options)).await
 }
 
 /// Deletes the candidate's key, but only if its create revision matches `token`.

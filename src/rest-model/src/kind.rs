@@ -101,10 +101,10 @@ problems! {
     MessageNotFound("message-not-found", NOT_FOUND, "Message not found"):
         "The dead letter was already retried, acknowledged, or deleted, or it never existed. \
          Nothing was written.";
-    ClaimLost("claim-lost", CONFLICT, "Claim lost while waiting"):
-        "Before you could acquire the lock, your session expired or was closed, or another \
-         request released your claim. Retry with an open session, and keep sending keepalives \
-         while you wait.";
+    ClaimLost("claim-lost", CONFLICT, "Claim lost"):
+        "Your claim expired, or was released or broken. Stop any work that it protects, and start \
+         over with a new claim. To keep a claim, repeat its `PUT` or send its session's keepalives, \
+         even while you wait.";
     ClaimConflict("claim-conflict", CONFLICT, "Claim ID already in use"):
         "A claim with this ID already exists with a different mode or number of permits. To \
          change either one, release the claim and acquire again with a new ID. Similarly, \

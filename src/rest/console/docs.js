@@ -5,6 +5,12 @@ const root = new URL("..", import.meta.url).href;
 
 const documentUrl = `${root}openapi.json`;
 
+// Two readers who sent the document's example ID would both hold the lock.
+const exampleClaimId = "0b7c5a1e-93d4-4f6b-8a20-5e1f7c3d9b42";
+const ownClaimId = crypto
+  .getRandomValues(new BigUint64Array(2))
+  .reduce((id, part) => id + part.toString(16).padStart(16, "0"), "");
+
 /**
  * Returns a `curl` command for a stream. The one that Scalar generates lacks `-N`, so events would
  * sit in curl's buffer when its output is piped.
@@ -21,14 +27,16 @@ function streamCommand(path, parameters = []) {
 }
 
 /**
- * Makes Scalar's requests, adding our commands for streams to the OpenAPI document.
+ * Makes Scalar's requests, adding our commands for streams and the reader's own claim ID to the
+ * OpenAPI document.
  *
  * @type {typeof fetch}
  */
 async function customFetch(input, options) {
   const response = await fetch(input, options);
   if (input !== documentUrl || !response.ok) return response;
-  const api = await response.json();
+  const text = await response.text();
+  const api = JSON.parse(text.replaceAll(exampleClaimId, ownClaimId));
   for (const [path, { get }] of Object.entries(api.paths))
     if (get?.responses[200]?.["x-events"])
       get["x-codeSamples"] = [

@@ -52,6 +52,7 @@ use configuration::secret::Vault;
 use coordination::config::Settings;
 use server::{ApiContext, RestApi, RestOperation, RestOperations};
 
+use crate::operation::Facts;
 use crate::state::RestState;
 use crate::suggestion::Suggestions;
 use middleware::stack;
@@ -89,17 +90,19 @@ static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
 /// The information from [`ROUTES`] that the server needs.
 static OPERATIONS: LazyLock<RestOperations> = LazyLock::new(|| {
     RestOperations::new(ROUTES.iter().flat_map(|Route { operation, .. }| {
-        operation
-            .matched_routes()
-            .into_iter()
-            .map(|route| RestOperation {
+        operation.matched_routes().into_iter().map(|route| {
+            let row = |facts: Facts, renewal| RestOperation {
                 method: operation.method.clone(),
-                route,
-                is_in_namespace: operation.facts.target.is_in_namespace(),
-                callers: operation.facts.callers,
-                effect: operation.facts.effect,
-                holds: operation.facts.holds,
-            })
+                route: route.clone(),
+                is_in_namespace: facts.target.is_in_namespace(),
+                callers: facts.callers,
+                effect: facts.effect,
+                holds: facts.holds,
+                renewal,
+            };
+            let renewal = operation.renewal().map(|facts| Box::new(row(facts, None)));
+            row(operation.facts, renewal)
+        })
     }))
 });
 

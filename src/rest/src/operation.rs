@@ -163,6 +163,17 @@ impl Operation {
         routes
     }
 
+    /// Returns the facts for a request with `If-Match`, if that header makes it a mere renewal. Only
+    /// claims and candidacies both wait and accept the header.
+    pub(crate) fn renewal(&self) -> Option<Facts> {
+        (self.facts.holds == Holds::Waiter && self.takes("If-Match")).then_some(Facts {
+            effect: Effect::Keepalive,
+            holds: Holds::Nothing,
+            audit: Category::Read,
+            ..self.facts
+        })
+    }
+
     /// Returns whether the operation declares a parameter or header called `name`.
     pub(crate) fn takes(&self, name: &str) -> bool {
         self.parameters.iter().any(|known| known == name)

@@ -38,7 +38,7 @@ use crate::request::value::RequestedEncoding;
 use crate::request::wait;
 use crate::routes::{Route, routes};
 use crate::session::lifetime::timing_of_key;
-use crate::session::new_session::open_session;
+use crate::session::new_session::{open_session, renew_if_retried};
 use crate::session::settings::SessionRequest;
 use crate::state::Rest;
 use crate::{dead_letter, deletion};
@@ -420,8 +420,14 @@ pub(crate) async fn take(
         unhandled,
         session: session.clone(),
     };
-    let taken = Box::pin(queue::take(&rest.coordinator, caller.0, take, wait)).await;
-    let (revision, outcome) = taken.map_err(|error| match error.limit() {
+    let taken = Box::pin(queue::take(
+        &rest.coordinator,
+        caller.identity(),
+        take,
+        wait,
+    ))
+    .await;
+    let (revision, mut outcome) = taken.map_err(|error| match error.limit() {
         Some(limit @ (node::Limit::WaitQueueSize | node::Limit::WriteWork)) => {
             let detail = format!(
                 "can't take a message because queue {} is too large; delete some of its keys",
@@ -431,6 +437,11 @@ pub(crate) async fn take(
         }
         _ => Problem::from_write_error(error),
     })?;
+    if let TakeOutcome::Taken { hold, .. } = &outcome
+        && !renew_if_retried(&rest, &caller, &session, hold.lease).await?
+    {
+        outcome = TakeOutcome::Over;
+    }
     match outcome {
         TakeOutcome::Taken {
             message,

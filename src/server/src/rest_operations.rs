@@ -3,7 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use http::{Method, Response};
+use http::header::IF_MATCH;
+use http::{HeaderMap, Method, Response};
 
 use crate::operation::{Callers, Effect, Holds};
 
@@ -22,6 +23,18 @@ pub struct RestOperation {
     pub effect: Effect,
     /// What the operation's requests tie up.
     pub holds: Holds,
+    /// The row that applies instead if the request has `If-Match`, which makes it a renewal.
+    pub renewal: Option<Box<Self>>,
+}
+
+impl RestOperation {
+    /// Returns the row for a request with these headers.
+    pub(crate) fn for_headers(&self, headers: &HeaderMap) -> &Self {
+        let renewal = self.renewal.as_deref();
+        renewal
+            .filter(|_| headers.contains_key(IF_MATCH))
+            .unwrap_or(self)
+    }
 }
 
 /// A response extension that holds a problem code, such as `lock-held`, for the request's span and

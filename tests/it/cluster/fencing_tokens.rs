@@ -262,6 +262,13 @@ struct Backed {
     term: i64,
     /// The token of a lock that an etcd client holds.
     etcd_token: i64,
+    /// The token of a lock whose holder repeats its request.
+    repeated_token: i64,
+}
+
+async fn repeat(url: &str, headers: &str) -> Reply {
+    let line = "PUT /v1/locks/repeated/claims/0b7c5a1e-93d4-4f6b-8a20-5e1f7c3d9b42";
+    call(url, line, headers, &json!({"ttl": "10m"})).await
 }
 
 async fn take(url: &str) -> Reply {
@@ -291,6 +298,7 @@ async fn claim_everything(url: &str) -> Backed {
         token: number(&held["token"]),
         term: number(&elected["token"]),
         etcd_token: number(&etcd["holder"]["token"]),
+        repeated_token: number(&repeat(url, "").await.body["token"]),
         holder,
         waiter,
         idle,
@@ -331,6 +339,9 @@ async fn assert_superseded(url: &str, backed: &Backed, started: Instant) {
             renewed.contains(r#""ID""#) && !renewed.contains("TTL"),
             "{renewed}"
         );
+    }
+    for headers in ["", &format!("If-Match: \"{}\"\r\n", backed.repeated_token)] {
+        assert_eq!(repeat(url, headers).await.body["code"], "claim-lost");
     }
     let retried = take(url).await;
     assert!(retried.status >= 400, "{retried:?}");

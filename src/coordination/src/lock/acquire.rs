@@ -16,20 +16,21 @@ use model::{Identity, LeaseId};
 use node::{Error, PermissionWatch, Unavailable};
 use recipes::Recipe;
 use recipes::lock::{
-    ClaimId, ClaimStatus, ClaimTarget, Claimed, Enqueue, Suffix, Withdraw, WithdrawExtent,
-    WithdrawOutcome,
+    ClaimId, ClaimStatus, ClaimTarget, Claimable, Claimed, Enqueue, Suffix, Withdraw,
+    WithdrawExtent, WithdrawOutcome,
 };
 use tokio::time::Instant;
 
 use crate::coordinator::Coordinator;
 use crate::lock::outcome::{Claim, ClaimOutcome};
+use crate::lock::repeated;
 use crate::lock::request::ClaimRequest;
 use crate::lock::status::{
     cancel_claim, confirm_grant, first_in_wait_queue, next_change, permissions_to, wait_in_queue,
     watch_claim,
 };
-use crate::session::open::resolve;
-use crate::session::renewal::while_renewing;
+use crate::session::open::{RepeatedSession, resolve};
+use crate::session::renewal::{renew_for_retry, while_renewing};
 use crate::wait::claim_guard::{ClaimCleanup, ClaimGuard, guarded};
 use crate::wait::waiters::{ClaimState, NotifyOn, TOO_MANY_CONTENDERS};
 
@@ -44,15 +45,40 @@ pub(crate) struct WaitOptions {
 }
 
 /// The recipe that creates a claim, along with the claim's keys.
-struct ClaimProposal<R> {
-    recipe: R,
+pub(crate) struct ClaimProposal<R> {
+    pub(crate) recipe: R,
     /// The key prefix of the claim's record. Appending the claim ID gives the full key.
-    records: Bytes,
-    suffix: Suffix,
+    pub(crate) records: Bytes,
+    pub(crate) suffix: Suffix,
     /// The condition under which the claim is withdrawn if the client disconnects, or `None` if the
     /// claim stays.
-    withdraws: Option<WithdrawExtent>,
-    target: ClaimTarget,
+    pub(crate) withdraws: Option<WithdrawExtent>,
+    pub(crate) target: ClaimTarget,
+}
+
+impl<R> ClaimProposal<R> {
+    /// Describes a claim on the mutex under `prefix`. If the client disconnects, `extent`
+    /// determines whether the claim is withdrawn.
+    pub(crate) fn mutex(prefix: Bytes, suffix: Suffix, recipe: R, extent: WithdrawExtent) -> Self {
+        Self {
+            recipe,
+            records: prefix.clone(),
+            suffix,
+            withdraws: Some(extent),
+            target: ClaimTarget::Mutex { prefix },
+        }
+    }
+
+    pub(super) fn resource(&self) -> Claimable {
+        match self.target.clone() {
+            ClaimTarget::Mutex { prefix } => Claimable::Mutex { prefix },
+            ClaimTarget::Reader { prefix } | ClaimTarget::Writer { prefix } => {
+                let records = self.records.clone();
+                Claimable::ReadWrite { prefix, records }
+            }
+            ClaimTarget::Permits { prefix, limit, .. } => Claimable::Semaphore { prefix, limit },
+        }
+    }
 }
 
 /// Creates a claim and waits up to the request's `wait` for it to be granted.
@@ -66,9 +92,9 @@ struct ClaimProposal<R> {
 /// # Cancel safety
 ///
 /// If this call created the claim, dropping the future withdraws it, unless another request has
-/// already returned the claim or the client can come back for it. The client can come back in two
-/// cases: when the request has an idempotency key, and when the request asks to keep its position
-/// and uses a session that was already open.
+/// already returned the claim or the client can come back for it. The client can come back if the
+/// request has an idempotency key, if it's [repeated](crate::session::RepeatedSession), or if it
+/// asks to keep its position and uses a session that was already open.
 pub async fn claim(
     coordinator: &Coordinator,
     identity: Identity,
@@ -79,33 +105,23 @@ pub async fn claim(
         keep_position: request.keep_position,
         opens_session: request.session.opens_session(),
     };
+    let repeated = request.session.repeated().cloned();
     let proposal = proposal(coordinator, request)?;
-    claim_and_wait(coordinator, identity, proposal, options).await
+    submit(coordinator, identity, proposal, repeated, options).await
 }
 
-/// Uses `recipe` to claim the mutex under `prefix`, and waits for the grant. If the client
-/// disconnects, `extent` determines whether the claim is withdrawn.
-pub(crate) async fn claim_mutex<
-    R: Recipe<Outcome = recipes::lock::ClaimOutcome> + Send + 'static,
->(
+/// Makes or finds the claim that `proposal` describes, and waits for the grant.
+pub(crate) async fn submit<R: Recipe<Outcome = recipes::lock::ClaimOutcome> + Send + 'static>(
     coordinator: &Coordinator,
     identity: Identity,
-    prefix: Bytes,
-    suffix: Suffix,
-    recipe: R,
-    extent: WithdrawExtent,
+    proposal: ClaimProposal<R>,
+    repeated: Option<RepeatedSession>,
     options: WaitOptions,
 ) -> Result<ClaimOutcome, Error> {
-    let records = prefix.clone();
-    let withdraws = Some(extent);
-    let proposal = ClaimProposal {
-        recipe,
-        records,
-        suffix,
-        withdraws,
-        target: ClaimTarget::Mutex { prefix },
-    };
-    claim_and_wait(coordinator, identity, proposal, options).await
+    match repeated {
+        Some(session) => repeated::claim(coordinator, &identity, proposal, session, options).await,
+        None => claim_and_wait(coordinator, identity, proposal, options).await,
+    }
 }
 
 async fn claim_and_wait<R: Recipe<Outcome = recipes::lock::ClaimOutcome> + Send + 'static>(
@@ -123,6 +139,12 @@ async fn claim_and_wait<R: Recipe<Outcome = recipes::lock::ClaimOutcome> + Send 
     // client may lose its permissions after the claim commits but before we get the outcome.
     let auth = coordinator.handle.auth().current();
     let (decision, guard) = decide(coordinator, identity.clone(), proposal).await?;
+    // An earlier attempt opened the session, but the client counts its deadline from this one.
+    if let Some(claim) = decision.existing().filter(|_| opens_session)
+        && !renew_for_retry(coordinator, &identity, claim.id.lease()).await?
+    {
+        return Ok(guard.keep(ClaimOutcome::Lost));
+    }
     let (mut claim, is_new) = match decision {
         Decision::Final(outcome) => return Ok(guard.keep(outcome)),
         Decision::Queued { claim, is_new } => (claim, is_new),
@@ -256,7 +278,7 @@ fn granted(coordinator: &Coordinator, claim: Claim) -> Result<ClaimOutcome, Erro
 /// Many waits can share the same deadline, so we run the withdrawal as a job (see
 /// `wait/withdrawals.rs`). That limits how many of these writes compete with the tenant's requests
 /// at any one time.
-async fn withdraw(
+pub(super) async fn withdraw(
     coordinator: &Coordinator,
     client: &Identity,
     claim: &Claim,
@@ -331,7 +353,7 @@ fn proposal(
 
 /// Proposes a claim and returns the state machine's decision along with a guard. If the request is
 /// dropped before `keep` is called, the guard withdraws the claim.
-async fn decide<R: Recipe<Outcome = recipes::lock::ClaimOutcome> + Send + 'static>(
+pub(super) async fn decide<R: Recipe<Outcome = recipes::lock::ClaimOutcome> + Send + 'static>(
     coordinator: &Coordinator,
     identity: Identity,
     proposal: ClaimProposal<R>,
@@ -362,12 +384,27 @@ async fn decide<R: Recipe<Outcome = recipes::lock::ClaimOutcome> + Send + 'stati
     Ok((Decision::new(outcome, claim), guard))
 }
 
-enum Decision {
+pub(super) enum Decision {
     Final(ClaimOutcome),
     Queued { claim: Claim, is_new: bool },
 }
 
 impl Decision {
+    /// Returns the claim if it existed before the request.
+    const fn existing(&self) -> Option<&Claim> {
+        match self {
+            Self::Final(ClaimOutcome::Held {
+                claim,
+                was_held: true,
+            })
+            | Self::Queued {
+                claim,
+                is_new: false,
+            } => Some(claim),
+            Self::Final(_) | Self::Queued { .. } => None,
+        }
+    }
+
     fn new(outcome: recipes::lock::ClaimOutcome, claim: impl FnOnce(Claimed) -> Claim) -> Self {
         use recipes::lock::ClaimOutcome as Decided;
         Self::Final(match outcome {
@@ -524,15 +561,9 @@ mod tests {
                 keep_position: true,
                 opens_session: false,
             };
-            claim_mutex(
-                &coordinator,
-                Identity::default(),
-                prefix.clone(),
-                Suffix::NONE,
-                recipe,
-                WithdrawExtent::IfUnseen,
-                options,
-            )
+            let extent = WithdrawExtent::IfUnseen;
+            let proposal = ClaimProposal::mutex(prefix.clone(), Suffix::NONE, recipe, extent);
+            claim_and_wait(&coordinator, Identity::default(), proposal, options)
         };
         for lease in [holder, other] {
             claim(lease, 0).await.unwrap();

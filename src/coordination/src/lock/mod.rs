@@ -6,6 +6,7 @@
 pub(crate) mod acquire;
 mod counts;
 pub(crate) mod outcome;
+mod repeated;
 mod request;
 pub(crate) mod status;
 

@@ -30,6 +30,8 @@ pub struct Claim {
     /// If the claim is granted, it held the lock at this revision. A watch on the claim's key that
     /// starts from here therefore can't miss the loss of the lock.
     pub revision: Revision,
+    /// The session's TTL in seconds, if the client renews the session by repeating this request.
+    pub renewed_ttl: Option<i64>,
 }
 
 /// The outcome of a claim request.
@@ -113,6 +115,7 @@ impl Claim {
             status,
             holder,
             revision,
+            renewed_ttl: None,
         }
     }
 

@@ -14,6 +14,7 @@ use recipes::lock::{
 };
 use tokio::time::Instant;
 
+use crate::cache::Key;
 use crate::coordinator::Coordinator;
 use crate::lock::outcome::Claim;
 use crate::wait::client_wait::wait_for_clients;
@@ -70,13 +71,9 @@ pub async fn known_claim_of(
     let Some(claim) = read_claim(coordinator, identity, resource, id).await? else {
         return Ok(None);
     };
-    // If a mutex has only one contender, that contender must be the holder. The event stream for a
-    // session reads every new claim, and most locks are uncontended, so this fast path avoids most
-    // calls to the waiters task.
-    let reader = coordinator.reader();
-    if let ClaimTarget::Mutex { prefix } = &claim.target
-        && reader.is_only_contender(prefix, &claim.key, claim.revision)
-    {
+    // The waiters task has to read the whole queue, and a limit may stop it. Neither should affect a
+    // holder, which is read every time it renews.
+    if leads_mutex(coordinator, &claim) || coordinator.shared.cache.has_fact(&grant_of(&claim)) {
         return Ok(Some(Claim {
             status: ClaimStatus::Granted,
             ..claim
@@ -84,6 +81,25 @@ pub async fn known_claim_of(
     }
     let found = inspect_claim(coordinator, identity, claim, NotifyOn::Decision).await?;
     Ok(found.map(|(claim, _)| claim))
+}
+
+fn leads_mutex(coordinator: &Coordinator, claim: &Claim) -> bool {
+    let reader = coordinator.reader();
+    matches!(&claim.target, ClaimTarget::Mutex { prefix }
+        if reader.is_first_contender(prefix, &claim.key, claim.revision))
+}
+
+fn grant_of(claim: &Claim) -> Key {
+    Key::Granted(claim.key.clone(), claim.token)
+}
+
+/// Makes later lookups of a held claim cheap. A granted claim stays granted for as long as its key
+/// exists.
+pub(super) fn remember_grant(coordinator: &Coordinator, claim: &Claim) {
+    let cache = &coordinator.shared.cache;
+    if !leads_mutex(coordinator, claim) && !cache.has_fact(&grant_of(claim)) {
+        cache.add_fact(grant_of(claim));
+    }
 }
 
 /// Waits up to `wait` for a claim to be decided, and then returns the claim.
@@ -107,6 +123,19 @@ pub async fn wait(
     wait: Duration,
 ) -> Result<Option<Claim>, Error> {
     coordinator.handle.confirm_reads().await?;
+    let deadline = Instant::now() + wait;
+    wait_locally(coordinator, identity, resource, id, known, deadline).await
+}
+
+/// Waits like [`wait`], for a caller that has already caught up with the leader.
+pub(super) async fn wait_locally(
+    coordinator: &Coordinator,
+    identity: &Identity,
+    resource: &Claimable,
+    id: ClaimId,
+    known: Option<usize>,
+    deadline: Instant,
+) -> Result<Option<Claim>, Error> {
     let lease = id.lease();
     let mut permission = coordinator.handle.auth().watch_permission(identity);
     // If the owner of a waiting claim loses its permissions during the wait, the member withdraws
@@ -130,7 +159,6 @@ pub async fn wait(
             .permit_renewal(identity, lease)
             .is_ok();
     let auth = coordinator.handle.auth().current();
-    let deadline = Instant::now() + wait;
     let notify_on = if known.is_some() {
         NotifyOn::Moves
     } else {
@@ -141,9 +169,10 @@ pub async fn wait(
         return Ok(None);
     };
     let found = inspect_claim(coordinator, identity, claim, notify_on).await?;
-    let Some((claim, mut watched)) = found else {
+    let Some((mut claim, mut watched)) = found else {
         return Ok(None);
     };
+    claim.share_values(coordinator.large_values());
     let has_position = auth
         .current_permissions(identity)
         .and_then(permissions_to(&claim))
@@ -409,6 +438,7 @@ pub(crate) async fn read_claim(
         status: ClaimStatus::Granted,
         holder: None,
         revision: read.revision,
+        renewed_ttl: None,
     }))
 }
 

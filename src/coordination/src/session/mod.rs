@@ -22,7 +22,8 @@ pub use feed::Loss;
 pub use holdings::{Holdings, has_outlived_its_claim, list_holdings, read_holdings};
 pub use notice::Notice;
 pub use open::{
-    Session, SessionRequest, find_own, find_record, find_to_close, is_open, open, record, resolve,
+    RepeatedSession, Session, SessionRequest, find_own, find_record, find_to_close, is_open, open,
+    record, resolve,
 };
 pub use record::{SessionRecord, TEXT_BYTES_MAX};
-pub use renewal::while_renewing;
+pub use renewal::{renew_for_retry, while_renewing};

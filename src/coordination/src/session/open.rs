@@ -11,6 +11,7 @@ use state::LeaseInfo;
 use crate::coordinator::Coordinator;
 use crate::session::feed::SessionFeed;
 use crate::session::record::SessionRecord;
+use crate::session::renewal::renew_for_retry;
 
 /// The session that will own a claim.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,15 +31,42 @@ pub enum SessionRequest {
         /// The value of the session's record.
         record: Bytes,
     },
+    /// The claim's own session, which the request opens or renews.
+    Repeated(RepeatedSession),
+}
+
+/// A session that belongs to one claim, and that the client renews by repeating its request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RepeatedSession {
+    /// The session's ID, which is the same for every repeat.
+    pub lease: LeaseId,
+    /// The TTL in seconds to open the session with.
+    pub ttl: i64,
+    /// The prefix of the record's key. The session ID is appended to it in hexadecimal.
+    pub record_prefix: Bytes,
+    /// The value of the session's record.
+    pub record: Bytes,
+    /// The fencing token that the client believes it holds. If this is set, the request never makes
+    /// a claim or waits.
+    pub held_with: Option<Revision>,
 }
 
 impl SessionRequest {
+    /// Returns the session if the client renews it by repeating the request.
+    #[must_use]
+    pub const fn repeated(&self) -> Option<&RepeatedSession> {
+        match self {
+            Self::Repeated(session) => Some(session),
+            Self::Existing(_) | Self::Granted(_) | Self::New { .. } => None,
+        }
+    }
+
     /// Returns whether the session is opened by this request (or by its first attempt). If so, the
     /// client doesn't know the session ID until it gets the response.
     #[must_use]
     pub const fn opens_session(&self) -> bool {
         match self {
-            Self::Existing(_) => false,
+            Self::Existing(_) | Self::Repeated(_) => false,
             Self::Granted(_) | Self::New { .. } => true,
         }
     }
@@ -80,15 +108,20 @@ pub async fn open(
         &record_prefix,
         record,
     )?;
+    let proposed = open.lease;
     let opened = match id {
         Some(_) => {
-            coordinator
-                .handle
-                .run(identity, OpenChosenSession { open })
-                .await?
+            let open = OpenChosenSession { open };
+            coordinator.handle.run(identity.clone(), open).await?
         }
-        None => coordinator.handle.run(identity, open).await?,
+        None => coordinator.handle.run(identity.clone(), open).await?,
     };
+    if let (_, SessionOutcome::Opened { lease, .. }) = opened
+        && lease != proposed
+    {
+        // If the session has ended, the client finds out as soon as it tries to use it.
+        renew_for_retry(coordinator, &identity, lease).await?;
+    }
     match opened {
         (revision, SessionOutcome::Opened { lease, ttl }) => Ok(Session {
             lease,
@@ -297,6 +330,13 @@ pub fn resolve(
             ttl,
             &record_prefix,
             record,
+        )?),
+        SessionRequest::Repeated(session) => recipes::session::Session::New(to_open(
+            coordinator,
+            session.lease,
+            session.ttl,
+            &session.record_prefix,
+            session.record,
         )?),
     })
 }

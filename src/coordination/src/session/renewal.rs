@@ -1,12 +1,12 @@
-//! Keeps a session alive while the request that opened it is blocked.
+//! Renews the session that a request opened, while the request is blocked and when it's retried.
 //!
 //! The client only learns the session ID from the response, so it can't send keepalives of its own
 //! yet. The same goes for a retry with an idempotency key, which picks up the session from the
 //! first attempt.
 //!
-//! No other request renews its session, because an open connection doesn't prove that the client is
-//! alive. If every request did, a frozen client would keep all its locks for as long as any of its
-//! requests was blocked.
+//! No other request renews its session while it's blocked, because an open connection doesn't prove
+//! that the client is alive. If every request did, a frozen client would keep all its locks for as
+//! long as any of its requests was blocked.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -27,9 +27,29 @@ const FIRST_AFTER: Duration = Duration::from_millis(200);
 const LONG_WAIT: Duration = Duration::from_secs(1);
 
 /// Renewing three times per TTL lets us tolerate two lost renewals.
-const RENEWALS_PER_TTL: u32 = 3;
+pub(crate) const RENEWALS_PER_TTL: u32 = 3;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Renews the session that an earlier attempt of this request opened, so that the timings in the
+/// response count from this attempt. Returns `false` if the session has ended.
+///
+/// # Errors
+///
+/// Returns [`Error::Unavailable`] if no leader answered in time, or a rejection if the client may no
+/// longer renew the session. The client must not be told that the request succeeded.
+pub async fn renew_for_retry(
+    coordinator: &Coordinator,
+    identity: &Identity,
+    lease: LeaseId,
+) -> Result<bool, Error> {
+    let leases = coordinator.handle.leases();
+    if leases.is_superseded(lease) || leases.is_foreign(identity, lease) {
+        return Ok(false);
+    }
+    let renewed = Box::pin(leases.keep_alive_for(identity, lease)).await;
+    Ok(renewed.map_err(Error::after_write)?.is_some())
+}
 
 /// Awaits `wait`. If the request opened a session (`opened`), this keeps renewing it in the
 /// meantime, for as long as the caller has permission to do so.

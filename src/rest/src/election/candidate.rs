@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 
 use crate::lock::holder::{id_of, name_of_session, owner_of_session, session_of};
 use crate::request::value::RequestedEncoding;
-use crate::session::lifetime::{expires_in, timing_of_lease};
+use crate::session::lifetime::{expires_in, timing_of_claim};
 use crate::state::Rest;
 
 /// The maximum length of a value's media type, in bytes.
@@ -83,13 +83,14 @@ pub(crate) struct Candidacy {
     /// The current leader. Only included while this candidate is waiting.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) leader: Option<Leader>,
-    /// The ID of the candidate's session. Send keepalives for this session to stay in the election.
+    /// The ID of the candidate's session. You only need it to send keepalives, which a client that
+    /// repeats its `PUT` doesn't.
     pub(crate) session: String,
     /// The session's TTL and keepalive timing.
     #[serde(flatten)]
     pub(crate) lifetime: Lifetime,
-    /// The candidacy ID, used as the last segment of the candidacy's URL. The format is
-    /// `SESSION.SUFFIX`, or just `SESSION` if the candidacy was created with `POST`.
+    /// The candidacy's full ID, which other clients see. It's `SESSION.SUFFIX`, where the suffix is
+    /// the part that you chose, or just `SESSION` if the candidacy was created with `POST`.
     pub(crate) id: String,
     /// The store revision at which the candidacy was created. Use it to distinguish this candidacy
     /// from an earlier one with the same ID.
@@ -200,7 +201,7 @@ impl Candidacy {
             position: (!leads).then(|| claim.ahead()),
             leader,
             session: claim.id.session().to_string(),
-            lifetime: timing_of_lease(rest, caller, claim.id.lease()),
+            lifetime: timing_of_claim(rest, caller, claim),
             etcd_key: String::from_utf8_lossy(&claim.key).into_owned(),
             resource: election.url(),
             revision: claim.revision.get(),

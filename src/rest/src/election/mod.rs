@@ -36,7 +36,8 @@ use crate::lists::Item;
 use crate::lock::by_creation;
 use crate::lock::claim::force::{force, permit_unforced};
 use crate::lock::claim::{
-    claim_response, claim_status, nothing_released, poll, refusal, tag_of, token_in,
+    Renewal, claim_response, claim_status, nothing_released, poll, refusal, tag_of, token_in,
+    waiting,
 };
 use crate::problem::{Kind, Problem, ProblemExtensions};
 use crate::request::caller::Caller;
@@ -55,9 +56,9 @@ use crate::state::Rest;
 const CANDIDATES_MAX: usize = 1000;
 
 bodies! {
-    /// A request to campaign using an existing session. All fields are optional.
-    #[schema(example = json!({"value": "10.0.0.7:8080", "wait": "10s"}))]
-    CandidateRequest,
+    /// A request to campaign, or to stay in the election.
+    #[schema(example = json!({"ttl": "30s", "value": "10.0.0.7:8080", "wait": "10s"}))]
+    CandidateRequest with ttl name labels,
     /// A request to open a new session and campaign with it.
     #[schema(example = json!({"ttl": "30s", "value": "10.0.0.7:8080", "wait": "10s"}))]
     CandidateWithSession,
@@ -71,11 +72,11 @@ bodies! {
         /// The media type of `value`, up to 256 bytes.
         content_type: Option<String>,
         /// How long to wait to be elected, up to `10m`. Defaults to `0s`, which returns
-        /// immediately.
+        /// immediately. A `PUT` with a `ttl` waits for at most a third of it.
         wait: Option<ApiDuration>,
         /// Set to `true` to stay in line if you haven't been elected when `wait` runs out, in which
-        /// case the request returns 202. By default, the candidacy is withdrawn and the request
-        /// returns 409.
+        /// case the request returns 202. Otherwise, the candidacy is withdrawn and the request
+        /// returns 409. A `PUT` with a `ttl` and a `wait` always stays in line.
         keep_position: Option<bool>,
     }
 }
@@ -127,9 +128,11 @@ pub(crate) async fn campaign(
         content_type,
         wait,
         keep_position,
+        ..
     } = body;
-    let opens_session = session.opens_session();
-    let wait = wait::in_body(&rest, wait)?;
+    let renewal = Renewal::of(&session);
+    let (wait, stays_in_line) = waiting(&session, wait, keep_position)?;
+    wait::reserve(&rest, wait)?;
     let encoding = encoding.unwrap_or_default();
     let value = value.map(|value| encoding.read(value)).transpose()?;
     let content_type = content_type.map(check_content_type).transpose()?;
@@ -139,7 +142,8 @@ pub(crate) async fn campaign(
         rest: &rest,
         caller: &caller,
         election: &election,
-        value: value.clone(),
+        // A leader that has changed its value must still be able to renew, even after a compaction.
+        value: value.clone().filter(|_| renewal != Renewal::Repeats),
     };
     Box::pin(repeat.check_before(&session, suffix)).await?;
     let about = Some(about(&election, content_type));
@@ -150,24 +154,23 @@ pub(crate) async fn campaign(
         value: value.unwrap_or_default(),
         about,
         wait,
-        keep_position: keep_position.unwrap_or(false),
+        keep_position: stays_in_line,
     };
     let outcome = Box::pin(election::campaign(&rest.coordinator, identity, request)).await;
-    let (status, claim) =
-        match claim_status(outcome.map_err(Problem::from_write_error)?, opens_session) {
-            Ok(made) => made,
-            Err(rejected) => {
-                let problem = Box::pin(refusal(&rest, &caller, &election, rejected)).await;
-                return Err(match problem.kind() {
-                    // The SDKs always set `keep_position`, and their users wouldn't be able to act
-                    // on this hint.
-                    Kind::LockHeld if keep_position.is_none() => {
-                        problem.with_note("set `keep_position` to stay in line")
-                    }
-                    _ => problem,
-                });
-            }
-        };
+    let (status, claim) = match claim_status(outcome.map_err(Problem::from_write_error)?, renewal) {
+        Ok(made) => made,
+        Err(rejected) => {
+            let problem = Box::pin(refusal(&rest, &caller, &election, rejected, renewal)).await;
+            return Err(match problem.kind() {
+                // The SDKs always set `keep_position`, and their users wouldn't be able to act
+                // on this hint.
+                Kind::LockHeld if keep_position.is_none() && renewal != Renewal::Repeats => {
+                    problem.with_note("set `keep_position` to stay in line")
+                }
+                _ => problem,
+            });
+        }
+    };
     Box::pin(repeat.check(&claim)).await?;
     let document = Candidacy::new(&rest, &caller, &election, &claim).await;
     Ok(claim_response(
@@ -206,6 +209,7 @@ pub(crate) async fn show_candidacy(
     ClaimPath {
         resource: election,
         id,
+        ..
     }: ClaimPath,
     wait: Duration,
 ) -> Result<Response, Problem> {
@@ -243,6 +247,7 @@ pub(crate) async fn resign(
     let ClaimPath {
         resource: election,
         id,
+        ..
     } = of;
     let key = election.claimable().record_key(id);
     match rest

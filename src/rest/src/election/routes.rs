@@ -15,7 +15,7 @@ use crate::events::resume::CursorParams;
 use crate::events::subscription::Subscription;
 use crate::history;
 use crate::lists::list_of;
-use crate::lock::claim::routes::UnlockParams;
+use crate::lock::claim::routes::{HeldWith, UnlockParams};
 use crate::lock::if_lock::{Guarded, IfLock};
 use crate::operation::Target;
 use crate::problem::Problem;
@@ -33,15 +33,15 @@ pub(crate) fn table() -> Vec<Route> {
     [
         routes! {
             Target::Resource(ResourceKind::Elections);
-            create =>
-                callers: Participants, effect: Write, holds: Waiter, scope: "acquire",
-                audit: Routine, retry: IdempotencyKey;
-            resign =>
-                callers: Owners, effect: Free, holds: Nothing, scope: "acquire", audit: Routine,
-                retry: Harmless;
             stand =>
                 callers: Owners, effect: Write, holds: Waiter, scope: "acquire", audit: Routine,
                 retry: Harmless;
+            resign =>
+                callers: Owners, effect: Free, holds: Nothing, scope: "acquire", audit: Routine,
+                retry: Harmless;
+            create =>
+                callers: Participants, effect: Write, holds: Waiter, scope: "acquire",
+                audit: Routine, retry: IdempotencyKey;
             candidacy =>
                 callers: Readers, effect: Read, holds: Waiter, scope: "read", audit: Read;
             show =>
@@ -94,7 +94,7 @@ pub(crate) async fn show(
     election::show(rest, caller, election).await
 }
 
-/// Campaign for leadership. Enters you in the election as a candidate and opens a new session,
+/// Campaign with keepalives. Enters you in the election as a candidate and opens a new session,
 /// which expires after `ttl` unless you renew it with keepalives. The session closes when the
 /// candidacy ends. Act as the leader only if the returned `state` is `leader`.
 ///
@@ -143,12 +143,17 @@ pub(crate) async fn create(
     election::campaign(request, Suffix::NONE).await
 }
 
-/// Campaign with an existing session. Enters you in the election using a session you've already
-/// opened. Generate a new ID suffix for each candidacy.
+/// Campaign and stay the leader. Pick a random ID, and repeat this request until `state` is
+/// `leader`. Then add the response's `ETag` as `If-Match`, and repeat it every
+/// `keepalive_interval_ms`. Stop leading on a 409, or `client_deadline_ms` after sending the last
+/// `PUT` that said `leader`. To resign, `DELETE` the same URL.
 ///
-/// Repeating the request with the same ID returns the existing candidacy. It fails if `value` is
-/// neither the original nor the current one. Once elected, you can update the value with
-/// `PUT …/value`.
+/// A repeat can't change your `ttl` or `value`, and `If-Lock` only guards the request that creates
+/// the candidacy. Once elected, you can update the value with `PUT …/value`.
+///
+/// To use a shared session instead, give `SESSION.SUFFIX` as the ID and leave out `ttl` and
+/// `If-Match`. Only the session's keepalives renew such a candidacy, and a repeat fails if `value`
+/// is neither the original nor the current one.
 #[utoipa::path(
     put,
     path = "/elections/{name}/candidates/{id}",
@@ -164,14 +169,18 @@ pub(crate) async fn create(
         (
             "id" = String,
             Path,
-            description = "The ID for the candidacy, in the form `SESSION.SUFFIX`. `SESSION` is \
-                 the ID of an open session, and `SUFFIX` is 16 to 36 random characters from \
-                 `[0-9a-z-]`, such as a UUID.",
-            example = "694d805f7877a227.3f1c9a7e5b1d4c58"
+            description = "A new random UUID for each candidacy, or any 32 to 36 letters, digits, \
+                 and hyphens. In a shared session, use `SESSION.SUFFIX`, where `SUFFIX` is 16 to \
+                 36 random characters from `[0-9a-z-]`.",
+            example = "0b7c5a1e-93d4-4f6b-8a20-5e1f7c3d9b42"
         ),
+        HeldWith,
         IfLock,
     ),
-    request_body(content = CandidateRequest, example = json!({"value": "10.0.0.7:8080"})),
+    request_body(
+        content = CandidateRequest,
+        example = json!({"ttl": "30s", "wait": "10s", "value": "10.0.0.7:8080"})
+    ),
     responses(
         (
             status = 201,
@@ -186,20 +195,21 @@ pub(crate) async fn create(
             status = 200,
             description = "The candidate was already the leader, and its fencing token is \
                  unchanged",
-            body = Candidacy
+            body = Candidacy,
+            headers(("ETag" = String, description = "The leader's fencing token"))
         ),
         (
             status = 202,
-            description = "The candidate is waiting in line because `keep_position` was set",
+            description = "The candidate is waiting in line, so repeat the request",
             body = Candidacy
         ),
         (status = 404, description = "`session-not-found`"),
         (
             status = 409,
-            description = "`claim-lost`: the candidacy was withdrawn or its session was lost \
-                 during the wait; `lock-held`: another candidate is the leader and \
-                 `keep_position` wasn't enabled; `claim-conflict`: the candidacy already exists \
-                 with a different value"
+            description = "`claim-lost`: the candidacy expired or was withdrawn; `lock-held`: \
+                 another candidate is the leader and you didn't ask to stay in line; \
+                 `claim-conflict`: a shared session's candidacy already exists with a different \
+                 value"
         ),
     )
 )]
@@ -223,7 +233,12 @@ pub(crate) async fn stand(
             description = "The election name. Encode any slashes as `%2F`.",
             example = "shards"
         ),
-        ("id" = String, Path, description = "The candidacy `id` returned when you campaigned."),
+        (
+            "id" = String,
+            Path,
+            description = "The ID that you chose for the candidacy, or the `id` in a response.",
+            example = "0b7c5a1e-93d4-4f6b-8a20-5e1f7c3d9b42"
+        ),
         WaitParams,
     ),
     responses(
@@ -263,7 +278,12 @@ pub(crate) async fn candidacy(
             description = "The election name. Encode any slashes as `%2F`.",
             example = "shards"
         ),
-        ("id" = String, Path, description = "The candidacy `id` returned when you campaigned."),
+        (
+            "id" = String,
+            Path,
+            description = "The ID that you chose for the candidacy, or the `id` in a response.",
+            example = "0b7c5a1e-93d4-4f6b-8a20-5e1f7c3d9b42"
+        ),
         UnlockParams,
         (
             "If-Match" = Option<String>,

@@ -11,7 +11,7 @@ use coordination::{Keys, ReadAt, bytes_of, session};
 use model::{KeyRange, KeyValue};
 use recipes::group::{Join, JoinOutcome};
 use recipes::names::SessionId;
-use recipes::session::Session;
+use recipes::session::{NoSession, Session};
 use recipes::{Resource, ResourceKind};
 use rest_model::{Encoding, Lifetime, Named};
 use serde::Serialize;
@@ -31,7 +31,7 @@ use crate::request::value::{InputEncoding, RequestedEncoding};
 use crate::request::wait;
 use crate::routes::{Route, routes};
 use crate::session::lifetime::timing_of_key;
-use crate::session::new_session::bodies;
+use crate::session::new_session::{bodies, renew_if_retried};
 use crate::session::participation::{Participation, WithNewSession, WithOpenSession};
 use crate::state::Rest;
 
@@ -320,7 +320,7 @@ async fn add_member(request: Participation<MemberRequest>) -> Result<Response, P
     };
     let (revision, outcome) = rest
         .handle()
-        .run(caller.0, join)
+        .run(caller.identity(), join)
         .await
         .map_err(Problem::from_write_error)?;
     let (kv, is_new) = match outcome {
@@ -335,6 +335,9 @@ async fn add_member(request: Participation<MemberRequest>) -> Result<Response, P
             return Err(Problem::new(Kind::ClaimConflict, detail));
         }
     };
+    if !renew_if_retried(&rest, &caller, &session, kv.lease).await? {
+        return Err(wait::absent(&session, NoSession::Expired));
+    }
     // A request that opens a session gets a 201 even if `is_new` is false. That happens when a
     // repeated POST finds the member that the first attempt created.
     let status = if is_new || matches!(session, Session::New(_)) {

@@ -13,15 +13,15 @@ macro_rules! claims {
     ($kind:ident, $claims:ident) => {
         routes! {
             Target::Resource(ResourceKind::$kind);
-            $claims::create =>
-                callers: Participants, effect: Write, holds: Waiter, scope: "acquire",
-                audit: Routine, retry: IdempotencyKey;
-            $claims::release =>
-                callers: Owners, effect: Free, holds: Nothing, scope: "acquire", audit: Routine,
-                retry: Harmless;
             $claims::claim =>
                 callers: Owners, effect: Write, holds: Waiter, scope: "acquire", audit: Routine,
                 retry: Harmless;
+            $claims::release =>
+                callers: Owners, effect: Free, holds: Nothing, scope: "acquire", audit: Routine,
+                retry: Harmless;
+            $claims::create =>
+                callers: Participants, effect: Write, holds: Waiter, scope: "acquire",
+                audit: Routine, retry: IdempotencyKey;
             $claims::show =>
                 callers: Readers, effect: Read, holds: Waiter, scope: "read", audit: Read;
         }

@@ -23,7 +23,8 @@ use crate::request::reply::reply;
 use crate::state::Rest;
 
 /// The hint we give when a semaphore doesn't have a limit.
-pub(crate) const NO_LIMIT: &str = "the semaphore has no limit yet; set one with PUT {\"limit\": …}";
+pub(crate) const NO_LIMIT: &str =
+    "the semaphore has no limit yet; set one with PUT {\"declared_limit\": …}";
 
 /// A summary of a read-write lock or semaphore.
 #[derive(Debug, Serialize, ToSchema)]

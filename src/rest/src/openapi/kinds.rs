@@ -5,9 +5,9 @@ use recipes::ResourceKind;
 use utoipa::openapi::OpenApi;
 use utoipa::openapi::tag::TagBuilder;
 
-/// Points from the recipes that most people start with to the operation that they need next.
-const KEEPALIVE: &str = "\n\nYour claim lasts as long as its session, so \
-     [send keepalives](#tag/sessions/POST/v1/sessions/{id}/keepalive) while you work.";
+/// Points from the recipes that most people start with to the rules for using them.
+const PROTOCOL: &str = "\n\nYour claim lasts for as long as you \
+     [repeat the request](#description/holding-a-lock) that made it.";
 
 /// The most popular groups, in display order.
 const FIRST: [&str; 4] = ["locks", "elections", "configuration", "sessions"];
@@ -18,7 +18,7 @@ pub(crate) fn add_tags(api: &mut OpenApi) {
     let mut tags = Vec::from(ResourceKind::ALL.map(|kind| {
         let mut description = kind.description().to_owned();
         if matches!(kind, ResourceKind::Locks | ResourceKind::Elections) {
-            description += KEEPALIVE;
+            description += PROTOCOL;
         }
         TagBuilder::new()
             .name(kind.folder())

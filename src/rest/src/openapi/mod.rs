@@ -180,6 +180,11 @@ fn describe(route: &Route) -> OpenApi {
             if facts.target.is_in_namespace() {
                 let parameters = operation.parameters.get_or_insert_default();
                 parameters.push(RefOr::T(namespace_header()));
+                // Generated clients take parameters by position, so the others keep their places.
+                if route.operation.renewal().is_some() {
+                    parameters
+                        .sort_by_key(|it| matches!(it, RefOr::T(it) if it.name == "If-Match"));
+                }
             }
             operation.security = Some(security(facts));
             let extensions = operation.extensions.get_or_insert_default();
@@ -396,17 +401,13 @@ mod tests {
     }
 
     #[test]
-    fn introduction_includes_five_rules_from_guide() {
+    fn introduction_states_the_same_protocol_as_the_guide() {
         let guide = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/clients/http.md");
         let guide = std::fs::read_to_string(guide).unwrap();
-        let link = regex::Regex::new(r"\[(.*?)\]\(.*?\)").unwrap();
-        let guide = link.replace_all(&guide, "$1");
-        let rule = regex::Regex::new(r"\n\d\. \*\*.*?\*\*").unwrap();
-        let rules: Vec<_> = rule.find_iter(&guide).map(|rule| rule.as_str()).collect();
-        assert_eq!(rules.len(), 5);
-        for rule in rules {
-            assert!(INTRODUCTION.contains(rule), "{rule}");
-        }
+        let quoted = guide.lines().filter_map(|line| line.strip_prefix("> "));
+        let protocol = quoted.collect::<Vec<_>>().join(" ");
+        assert!(protocol.starts_with("Pick a random ID"), "{protocol}");
+        assert!(INTRODUCTION.replace('\n', " ").contains(&protocol));
     }
 
     #[test]

@@ -94,7 +94,10 @@ mod tests {
         let mut paths = document().paths.paths;
         let mut post = |path| paths.remove(path).unwrap().post.unwrap();
         let claim = post("/semaphores/{name}/claims");
-        assert_eq!(claim.summary.unwrap(), "Acquire a semaphore");
+        assert_eq!(
+            claim.summary.unwrap(),
+            "Acquire a semaphore with keepalives"
+        );
         assert!(claim.description.unwrap().ends_with("`sync:acquire`."));
         assert!(
             post("/tokens")

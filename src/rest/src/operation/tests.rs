@@ -182,6 +182,24 @@ fn keepalives_and_releases_are_exempt_from_rate_limits() {
     }
 }
 
+/// The limits don't apply to these requests, so their handlers must never write or wait.
+#[test]
+fn if_match_makes_only_claims_and_candidacies_renewals() {
+    let operations = crate::ROUTES.iter().map(|route| &route.operation);
+    let renewable = operations.filter(|operation| operation.renewal().is_some());
+    let mut ids: Vec<_> = renewable.map(|operation| operation.id.as_str()).collect();
+    ids.sort_unstable();
+    assert_eq!(
+        ids,
+        [
+            "acquireLockInSession",
+            "acquirePermitsInSession",
+            "acquireRwLockInSession",
+            "campaignInSession"
+        ]
+    );
+}
+
 #[test]
 fn read_counts_as_a_waiter_only_when_it_has_a_wait_parameter() {
     for (request, holds) in [

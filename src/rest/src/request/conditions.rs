@@ -69,13 +69,13 @@ impl Tags {
 
     /// Parses a mandatory `If-Match` header. `meaning` describes the revision in error messages.
     pub(crate) fn required(headers: &HeaderMap, meaning: &str) -> Result<Revision, Problem> {
-        match Self::parse_one(headers, &IF_MATCH)? {
-            Some(Self::Listed(tags)) => Ok(tags[0]),
-            Some(Self::Any) => Err(Problem::invalid(format!(
-                "If-Match must be set to {meaning} in double quotes; \"*\" isn't allowed for \
-                 this operation"
+        match Self::parse_one(headers, &IF_MATCH) {
+            Ok(Some(Self::Listed(tags))) => Ok(tags[0]),
+            Ok(Some(Self::Any)) | Err(_) => Err(Problem::invalid(format!(
+                "If-Match must be set to {meaning} in double quotes, such as \"18423\"; \"*\" and \
+                 lists aren't allowed for this operation"
             ))),
-            None => Err(Problem::new(
+            Ok(None) => Err(Problem::new(
                 Kind::PreconditionRequired,
                 format!("If-Match is required; set it to {meaning} in double quotes"),
             )),

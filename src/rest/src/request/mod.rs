@@ -6,6 +6,7 @@
 
 pub(crate) mod body;
 pub(crate) mod caller;
+pub(crate) mod chosen_id;
 pub(crate) mod conditions;
 pub(crate) mod header;
 pub(crate) mod idempotency;

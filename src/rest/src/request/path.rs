@@ -12,6 +12,7 @@ use recipes::names::{Namespace, SessionId, check_name};
 use server::Call;
 
 use crate::problem::{Kind, Problem};
+use crate::request::chosen_id::ChosenId;
 use crate::request::resolved::Resolved;
 use crate::state::Rest;
 
@@ -45,6 +46,8 @@ pub(crate) struct PartyPath {
 pub(crate) struct ClaimPath {
     pub(crate) resource: Resource,
     pub(crate) id: ClaimId,
+    /// Whether the path has a [`ChosenId`], which `id` expands.
+    pub(crate) is_chosen: bool,
 }
 
 /// Extracts a delivery from `…/queues/{name}/claims/{claim}`, where the claim has the form
@@ -121,7 +124,7 @@ impl<'a> Params<'a> {
         Ok(Resource::new(self.namespace()?, kind, self.part("name"))?)
     }
 
-    /// Returns a path parameter that holds a session ID or claim ID.
+    /// Returns a path parameter that holds a session ID.
     fn participant(&self, name: &str) -> Result<&str, Problem> {
         match self.part(name) {
             "new" => Err(Problem::invalid(
@@ -192,9 +195,20 @@ impl FromRequestParts<Rest> for ClaimPath {
 
     async fn from_request_parts(_: &mut Parts, rest: &Rest) -> Result<Self, Problem> {
         let params = Params::of(rest)?;
+        let resource = params.resource()?;
+        let text = params.part("id");
+        let (id, is_chosen) = match ClaimId::parse(text) {
+            Ok(id) => (id, false),
+            Err(invalid) if text.contains('.') => return Err(invalid.into()),
+            Err(_) => {
+                let chosen = ChosenId::parse(text)?;
+                (chosen.expand(rest.call().identity(), &resource), true)
+            }
+        };
         Ok(Self {
-            resource: params.resource()?,
-            id: ClaimId::parse(params.participant("id")?)?,
+            resource,
+            id,
+            is_chosen,
         })
     }
 }

@@ -5,6 +5,7 @@ use std::sync::OnceLock;
 
 use axum::extract::{FromRequestParts, RawPathParams};
 use axum::http::Uri;
+use axum::http::header::IF_MATCH;
 use axum::http::request::Parts;
 use bytes::Bytes;
 use model::namespace_of;
@@ -22,7 +23,7 @@ use crate::request::query::{Binary, Parameters};
 pub(crate) struct Resolved {
     pub(crate) operation: &'static Operation,
     /// The operation's facts for this particular request. Using `force` requires the `admin` verb,
-    /// and a read without `wait` doesn't hold anything.
+    /// a read without `wait` doesn't hold anything, and a claim with `If-Match` is a keepalive.
     pub(crate) facts: Facts,
     /// The decoded path parameters, or `None` if they aren't valid UTF-8.
     path: Option<RawPathParams>,
@@ -51,7 +52,9 @@ impl Resolved {
     pub(crate) async fn new(operation: &'static Operation, head: &mut Parts) -> Self {
         let query = Parameters::from_uri(&head.uri);
         let modifiers: Modifiers = query.peek().unwrap_or_default();
-        let mut facts = operation.facts;
+        let renews = head.headers.contains_key(IF_MATCH);
+        let renewal = renews.then(|| operation.renewal()).flatten();
+        let mut facts = renewal.unwrap_or(operation.facts);
         if modifiers.force == Some(true) && operation.takes("force") {
             facts.scope_verb = Some("admin");
         }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use coordination::Coordinator;
+use coordination::lock::Claim;
 use model::{Identity, KeyValue, LeaseId};
 use node::LeaseLifetime;
 use rest_model::{ApiDuration, Lifetime};
@@ -14,10 +15,11 @@ use crate::state::Rest;
 /// left.
 const LIFETIME_DEADLINE: Duration = Duration::from_secs(1);
 
-/// Returns the timing for a session whose ID came from a path or a key name. The result is
-/// empty if the caller isn't allowed to read the session.
-pub(crate) fn timing_of_lease(rest: &Rest, caller: &Identity, lease: LeaseId) -> Lifetime {
-    let ttl = rest.handle().leases().ttl_for(caller, lease);
+/// Returns the timing for a claim's session. The result is empty if the caller isn't allowed to read
+/// the session.
+pub(crate) fn timing_of_claim(rest: &Rest, caller: &Identity, claim: &Claim) -> Lifetime {
+    let current = || rest.handle().leases().ttl_for(caller, claim.id.lease());
+    let ttl = claim.renewed_ttl.or_else(current);
     ttl.map(Lifetime::new).unwrap_or_default()
 }
 

@@ -148,7 +148,7 @@ impl Trial {
             .filter(|_| method != Method::DELETE)
             .map(|(media_type, content)| {
                 headers.push(("content-type", media_type.clone()));
-                self.example(who, content)
+                self.example(who, content, url.contains(SUFFIX))
             });
         let ends = method == Method::DELETE;
         let body = body.unwrap_or_default().into();
@@ -165,12 +165,17 @@ impl Trial {
 
     /// Returns the example body, filled in with the open session and with names that are unique to
     /// the caller.
-    fn example(&self, who: CallerKind, content: &Value) -> String {
+    fn example(&self, who: CallerKind, content: &Value, is_shared: bool) -> String {
         let name = format!("{who:?}");
         let mut example = content["example"].clone();
         if let Some(fields) = example.as_object_mut() {
             if let Some(session) = fields.get_mut("session") {
                 *session = json!(self.session);
+            }
+            // A claim in a shared session has no TTL of its own.
+            if is_shared {
+                fields.remove("ttl");
+                fields.remove("wait");
             }
             if let Some(ids) = fields.get_mut("ids") {
                 *ids = json!([self.session]);

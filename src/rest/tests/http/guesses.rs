@@ -18,11 +18,11 @@ async fn wrong_path_or_method_suggests_likely_operation() {
         (
             "POST locks/x",
             405,
-            "POST /v1/locks/{name}/claims (acquireLock)",
+            "PUT /v1/locks/{name}/claims/{id} (acquireLockInSession)",
         ),
-        ("PUT lock/x", 404, "(acquireLock)"),
-        ("POST locks/release", 405, "(acquireLock)"),
-        ("POST locks/x/acquire", 404, "(acquireLock)"),
+        ("PUT lock/x", 404, "(acquireLockInSession)"),
+        ("POST locks/release", 405, "(acquireLockInSession)"),
+        ("POST locks/x/acquire", 404, "(acquireLockInSession)"),
         ("POST locks/x/release", 404, "(releaseLock)"),
         ("DELETE locks/x", 405, "(releaseLock)"),
         (
@@ -35,10 +35,18 @@ async fn wrong_path_or_method_suggests_likely_operation() {
         (
             "POST ns/a/rw-locks/x",
             405,
-            "POST /v1/ns/{ns}/rw-locks/{name}/claims",
+            "PUT /v1/ns/{ns}/rw-locks/{name}/claims/{id}",
         ),
-        ("POST semaphores/x/acquire", 404, "(acquirePermits)"),
-        ("POST elections/x/campaign", 404, "/candidates (campaign)"),
+        (
+            "POST semaphores/x/acquire",
+            404,
+            "(acquirePermitsInSession)",
+        ),
+        (
+            "POST elections/x/campaign",
+            404,
+            "/candidates/{id} (campaignInSession)",
+        ),
         ("POST elections/x/resign", 404, "(resignFromElection)"),
         ("GET elections/x/leader", 404, "(getElection)"),
         (

@@ -54,6 +54,7 @@ mod pages;
 mod queues;
 mod quotas;
 mod rate_limits;
+mod repeated_claims;
 mod resources;
 mod retries;
 mod revoked_permissions;

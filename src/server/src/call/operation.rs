@@ -87,7 +87,8 @@ impl Destination {
         } else if is_for_operators(path) {
             Operation::Status
         } else {
-            Operation::Rest(rest.find(&head.method, path))
+            let row = rest.find(&head.method, path);
+            Operation::Rest(row.map(|row| row.for_headers(&head.headers)))
         };
         let protection = client.context.coordinator.handle().config().protection;
         Self {
@@ -294,6 +295,7 @@ mod tests {
             callers: Callers::Readers,
             effect,
             holds,
+            renewal: None,
         }))))
     }
 

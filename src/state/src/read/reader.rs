@@ -602,17 +602,17 @@ impl Reader {
             .first_since(prefix, first)
     }
 
-    /// Returns `true` if `key` is known to be the only key under `prefix` at revision `at`, which
+    /// Returns `true` if `key` is known to be the oldest key under `prefix` at revision `at`, which
     /// must be readable.
     ///
     /// This doesn't read the store, so `false` is inconclusive.
     #[must_use]
-    pub fn is_only_contender(&self, prefix: &[u8], key: &[u8], at: Revision) -> bool {
-        let is_alone = |front: &Front| Some(front.queue_len == 1 && front.keys().eq([key]));
+    pub fn is_first_contender(&self, prefix: &[u8], key: &[u8], at: Revision) -> bool {
+        let is_first = |front: &Front| Some(front.keys().next()? == key);
         self.shared
             .load()
             .wait_queue_summaries
-            .with_front(prefix, at, is_alone)
+            .with_front(prefix, at, is_first)
             == Some(true)
     }
 

@@ -69,12 +69,15 @@ fn wait_queue_matches_scan_while_growing_and_shrinking() {
     }
     claim(&mut harness, "a/", 7);
     let reader = harness.reader();
-    assert!(reader.is_only_contender(b"a/", b"a/7", reader.revision()));
+    assert!(reader.is_first_contender(b"a/", b"a/7", reader.revision()));
     assert_eq!(reader.range(&read("a/", "a/7")).unwrap().count, 0);
+    claim(&mut harness, "a/", 3);
+    assert!(reader.is_first_contender(b"a/", b"a/7", reader.revision()));
+    assert!(!reader.is_first_contender(b"a/", b"a/3", reader.revision()));
 
     // The inner wait queue displaces the outer one from the index.
     claim(&mut harness, "a/b/", 8);
-    assert!(!reader.is_only_contender(b"a/", b"a/7", reader.revision()));
+    assert!(!reader.is_first_contender(b"a/", b"a/7", reader.revision()));
     assert_reads_as_a_scan(&harness);
 }
 

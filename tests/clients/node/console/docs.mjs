@@ -24,9 +24,9 @@ async function search(page, title) {
 
 // Opens a request to acquire the lock `nightly` in the namespace `space`.
 export async function fillInClaim(page, space) {
-  await search(page, "Acquire a lock");
+  await search(page, "Acquire and keep a lock");
   await page
-    .getByRole("button", { name: "(post /v1/locks/{name}/claims)" })
+    .getByRole("button", { name: "(put /v1/locks/{name}/claims/{id})" })
     .click();
   await chooseNamespace(page, space);
 }
@@ -40,8 +40,8 @@ async function chooseNamespace(page, space) {
 // Sends the claim, waits for the page to display the response status, and returns that status.
 export async function execute(page) {
   const [response] = await Promise.all([
-    page.waitForResponse("**/v1/locks/nightly/claims"),
-    client(page).getByRole("button", { name: "Send post request" }).click(),
+    page.waitForResponse("**/v1/locks/nightly/claims/*"),
+    client(page).getByRole("button", { name: "Send put request" }).click(),
   ]);
   await client(page)
     .getByRole("link", { name: String(response.status()) })
@@ -64,21 +64,26 @@ export const checks = {
     const sidebar = page.locator(".t-doc__sidebar:visible");
     assert.match(
       await sidebar.innerText(),
-      /Authentication.*Five rules.*Errors.*Retries.*Rate limits.*Pagination.*\nLocks.*Acquire a lock.*\nElections.*\nConfiguration.*\nSessions/is,
+      /Authentication.*Holding a lock.*Errors.*Retries.*Rate limits.*Pagination.*\nLocks.*Acquire and keep a lock.*\nElections.*\nConfiguration.*\nSessions/is,
     );
 
     await search(page, "Watch a lock");
     await page.getByText("LockHeld").first().waitFor();
   },
 
-  "/docs leads from locks to keepalives, and from subscribing to the stream":
+  "/docs leads from locks to their protocol, and from subscribing to the stream":
     async (page) => {
       await page.goto(`${member}/docs#tag/locks`);
-      await page.getByRole("link", { name: "send keepalives" }).first().click();
       await page
-        .getByRole("region", { name: /^Renew a session/ })
+        .getByRole("link", { name: "repeat the request" })
         .first()
-        .waitFor();
+        .click();
+      await page.waitForFunction(() => {
+        const headings = [...document.querySelectorAll("h2")];
+        const heading = headings.find((h) => h.innerText === "Holding a lock");
+        const top = heading?.getBoundingClientRect().top;
+        return top >= 0 && top < window.innerHeight;
+      });
       await enterQuery(page, "subscribe");
       await page
         .getByRole("option", { name: "Operation: Watch a configuration ," })
@@ -121,7 +126,7 @@ export const checks = {
     const topics = [
       "Authentication",
       "JWT",
-      "Five rules",
+      "Holding a lock",
       "Errors",
       "Retries",
       "Rate limits",
@@ -135,9 +140,9 @@ export const checks = {
 
   "/docs shows the fields of a body above the headers": async (page) => {
     await page.goto(`${member}/docs`);
-    await search(page, "Acquire a lock");
+    await search(page, "Acquire and keep a lock");
     const operation = page.getByRole("region", {
-      name: "Acquire a lock",
+      name: "Acquire and keep a lock",
       exact: true,
     });
     const headers = operation.getByRole("list", { name: "Headers" }).first();
@@ -149,10 +154,14 @@ export const checks = {
     assert(await headers.evaluate(isBelowBody));
   },
 
-  "/docs finds and takes a lock without a token": async (page, space) => {
+  "/docs finds, takes, and keeps a lock without a token": async (
+    page,
+    space,
+  ) => {
     await page.goto(`${member}/docs`);
     await fillInClaim(page, space);
     assert.equal(await execute(page), 201);
     assert.equal((await space.send("GET", "/locks/nightly")).state, "held");
+    assert.equal(await execute(page), 200);
   },
 };

@@ -10,7 +10,7 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use crate::lock::holder::{is_valid_meta, read_holder};
-use crate::session::lifetime::{expires_in, timing_of_lease};
+use crate::session::lifetime::{expires_in, timing_of_claim};
 use crate::state::Rest;
 
 /// A client's request for a lock or semaphore. A claim is either held or waiting in line.
@@ -36,14 +36,14 @@ pub(crate) struct ClaimDocument {
     /// The current lock holder. Only included while this claim is waiting.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) holder: Option<Holder>,
-    /// The ID of the session that owns the claim. Send keepalives for this session to keep the
-    /// claim.
+    /// The ID of the session that owns the claim. You only need it to send keepalives, which a
+    /// client that repeats its `PUT` doesn't.
     pub(crate) session: String,
     /// The session's TTL and keepalive timing.
     #[serde(flatten)]
     pub(crate) lifetime: Lifetime,
-    /// The claim ID, used as the last segment of the claim's URL. The format is `SESSION.SUFFIX`,
-    /// or just `SESSION` if the claim was created with `POST`.
+    /// The claim's full ID, which other clients see. It's `SESSION.SUFFIX`, where the suffix is the
+    /// part that you chose, or just `SESSION` if the claim was created with `POST`.
     pub(crate) id: String,
     /// The store revision at which the claim was created. Use it to distinguish this claim from an
     /// earlier one with the same ID.
@@ -121,7 +121,7 @@ impl ClaimDocument {
             position: (!claim.is_held()).then(|| claim.ahead()),
             holder,
             session: claim.id.session().to_string(),
-            lifetime: timing_of_lease(rest, caller, claim.id.lease()),
+            lifetime: timing_of_claim(rest, caller, claim),
             mode: mode_of(claim),
             permits: record.permits,
             meta: record.meta.filter(is_valid_meta),

@@ -23,7 +23,7 @@ const REASON_BYTES_MAX: usize = 1024;
 pub(crate) async fn permit_unforced(
     rest: &Rest,
     caller: &Caller,
-    ClaimPath { resource, id }: &ClaimPath,
+    ClaimPath { resource, id, .. }: &ClaimPath,
 ) -> Result<(), Problem> {
     // Whoever held the lock in the lost history may still be working.
     if rest.handle().leases().is_superseded(id.lease()) {
@@ -95,10 +95,21 @@ fn namespace_elsewhere(
 pub(crate) async fn force(
     rest: Rest,
     caller: Caller,
-    ClaimPath { resource, id }: ClaimPath,
+    ClaimPath {
+        resource,
+        id,
+        is_chosen,
+    }: ClaimPath,
     headers: HeaderMap,
     reason: Option<String>,
 ) -> Result<Response, Problem> {
+    // Such an ID can only refer to the caller's own claim, so we'd report success and break nothing.
+    if is_chosen {
+        return Err(Problem::invalid(format!(
+            "force=true needs the full `id`, of the form SESSION.ID, which GET {} shows",
+            resource.url()
+        )));
+    }
     if reason
         .as_ref()
         .is_some_and(|reason| reason.len() > REASON_BYTES_MAX)
@@ -118,6 +129,7 @@ pub(crate) async fn force(
             let of = ClaimPath {
                 resource: resource.clone(),
                 id,
+                is_chosen,
             };
             let released = withdraw(rest.clone(), caller.clone(), of, headers).await?;
             let had_keys =

@@ -18,9 +18,11 @@ use axum::http::header::{ETAG, IF_MATCH, LOCATION, RETRY_AFTER};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use coordination::lock::{self, Claim, ClaimOutcome};
+use coordination::session::SessionRequest;
 use model::{Identity, RangeRequest, Revision};
 use recipes::lock::{ClaimId, Suffix, Withdraw, WithdrawExtent, WithdrawOutcome};
 use recipes::{Resource, ResourceKind};
+use rest_model::ApiDuration;
 use serde::Serialize;
 
 use crate::lock::by_creation;
@@ -41,6 +43,45 @@ use crate::state::Rest;
 /// The `Retry-After` value for a queued claim, which paces clients that poll without `wait`.
 const QUEUED_RETRY_AFTER_S: &str = "1";
 
+/// How the client keeps its claim alive.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Renewal {
+    /// It sends keepalives for a session that it opened earlier.
+    SharedSession,
+    /// It sends keepalives for the session that this request opens.
+    NewSession,
+    /// It repeats this request.
+    Repeats,
+}
+
+impl Renewal {
+    pub(crate) const fn of(session: &SessionRequest) -> Self {
+        match session {
+            SessionRequest::Existing(_) => Self::SharedSession,
+            SessionRequest::Granted(_) | SessionRequest::New { .. } => Self::NewSession,
+            SessionRequest::Repeated(_) => Self::Repeats,
+        }
+    }
+}
+
+/// Works out how long a request waits, and whether its claim stays in the queue afterward.
+pub(crate) fn waiting(
+    session: &SessionRequest,
+    wait: Option<ApiDuration>,
+    keep_position: Option<bool>,
+) -> Result<(Duration, bool), Problem> {
+    let wait = wait::validate(wait)?;
+    match (session.repeated(), keep_position) {
+        (None, _) => Ok((wait, keep_position.unwrap_or(false))),
+        (Some(session), _) if session.held_with.is_some() => Ok((Duration::ZERO, true)),
+        (Some(_), Some(false)) if !wait.is_zero() => Err(Problem::invalid(
+            "`keep_position` can't be false with `ttl` and `wait`, because the claim stays in line \
+             between your requests; send DELETE to leave the line",
+        )),
+        (Some(_), _) => Ok((wait, keep_position.unwrap_or(!wait.is_zero()))),
+    }
+}
+
 /// Creates a claim, or finds it if it already exists.
 pub(crate) async fn claim(
     request: Participation<ClaimRequest>,
@@ -53,17 +94,25 @@ pub(crate) async fn claim(
         session,
         body,
     } = request;
-    let opens_session = session.opens_session();
+    let renewal = Renewal::of(&session);
+    let is_specific = body.mode.is_some() || body.permits.is_some();
     let request = body.check(&resource, session, suffix)?;
+    // A renewal with `If-Match` may leave these out, but it can't change them.
+    let named = (is_specific && renewal == Renewal::Repeats).then(|| request.target.clone());
     wait::reserve(&rest, request.wait)?;
     let outcome = Box::pin(lock::claim(&rest.coordinator, caller.identity(), request)).await;
-    let (status, claim) =
-        match claim_status(outcome.map_err(Problem::from_write_error)?, opens_session) {
-            Ok(made) => made,
-            Err(rejected) => {
-                return Err(Box::pin(refusal(&rest, &caller, &resource, rejected)).await);
-            }
-        };
+    let outcome = match (outcome.map_err(Problem::from_write_error)?, named) {
+        (ClaimOutcome::Held { claim, .. }, Some(named)) if claim.target != named => {
+            ClaimOutcome::OtherClaim
+        }
+        (outcome, _) => outcome,
+    };
+    let (status, claim) = match claim_status(outcome, renewal) {
+        Ok(made) => made,
+        Err(rejected) => {
+            return Err(Box::pin(refusal(&rest, &caller, &resource, rejected, renewal)).await);
+        }
+    };
     let document = ClaimDocument::new(&rest, &caller, &resource, &claim).await;
     Ok(claim_response(
         status,
@@ -86,18 +135,19 @@ pub(crate) async fn claim(
 #[expect(clippy::result_large_err, reason = "the Ok variant is just as large")]
 pub(crate) fn claim_status(
     outcome: ClaimOutcome,
-    opens_session: bool,
+    renewal: Renewal,
 ) -> Result<(StatusCode, Claim), ClaimOutcome> {
     match outcome {
-        ClaimOutcome::Held { claim, was_held } if was_held && !opens_session => {
+        ClaimOutcome::Held { claim, was_held } if was_held && renewal != Renewal::NewSession => {
             Ok((StatusCode::OK, claim))
         }
         ClaimOutcome::Held { claim, .. } => Ok((StatusCode::CREATED, claim)),
         ClaimOutcome::Queued { claim } => Ok((StatusCode::ACCEPTED, claim)),
         // The request didn't name a session, so "session not found" would be confusing. An earlier
-        // attempt with the same idempotency key opened the session, which has since expired or been
-        // closed, so the claim is lost.
-        ClaimOutcome::SessionNotFound if opens_session => Err(ClaimOutcome::Lost),
+        // attempt opened the session, which has since expired or been closed, so the claim is lost.
+        ClaimOutcome::SessionNotFound if renewal != Renewal::SharedSession => {
+            Err(ClaimOutcome::Lost)
+        }
         rejected => Err(rejected),
     }
 }
@@ -109,7 +159,10 @@ pub(crate) fn claim_response(
     path: String,
     document: &impl Serialize,
 ) -> Response {
-    let location = format!("{path}/{}", claim.id);
+    let id = claim.id.to_string();
+    // A client that repeats its request must keep using the ID that it chose.
+    let chosen = id.split_once('.').filter(|_| claim.renewed_ttl.is_some());
+    let location = format!("{path}/{}", chosen.map_or(id.as_str(), |(_, id)| id));
     if claim.is_held() {
         return reply(
             status,
@@ -132,6 +185,7 @@ pub(crate) async fn refusal(
     caller: &Identity,
     resource: &Resource,
     outcome: ClaimOutcome,
+    renewal: Renewal,
 ) -> Problem {
     let name = &resource.name;
     let problem = |kind, detail: &str| Problem::new(kind, format!("{name}: {detail}"));
@@ -144,6 +198,12 @@ pub(crate) async fn refusal(
         ),
         ClaimOutcome::SessionNotFound => {
             return Problem::new(Kind::SessionNotFound, "session not found");
+        }
+        ClaimOutcome::Lost if renewal == Renewal::Repeats => {
+            let detail = "you don't hold this claim, because it expired, was released or broken, \
+                 doesn't have the token in If-Match, or was made by another caller or in another \
+                 namespace; stop working, then start over with a new ID and no If-Match";
+            return problem(Kind::ClaimLost, detail);
         }
         ClaimOutcome::Lost => return wait::lost(name),
         ClaimOutcome::OtherClaim => {
@@ -197,7 +257,11 @@ pub(crate) async fn refusal(
         ),
         None => "not available".to_owned(),
     };
-    Problem::new(kind, format!("{name} {detail} {state}")).with(ProblemExtensions {
+    let advice = match (kind, renewal) {
+        (Kind::LockHeld, Renewal::Repeats) => "; set `wait` to stay in line",
+        _ => "",
+    };
+    Problem::new(kind, format!("{name} {detail} {state}{advice}")).with(ProblemExtensions {
         holder,
         ..ProblemExtensions::default()
     })
@@ -229,7 +293,7 @@ fn position_in(tag: &str) -> usize {
 pub(crate) async fn show(
     rest: Rest,
     caller: Caller,
-    ClaimPath { resource, id }: ClaimPath,
+    ClaimPath { resource, id, .. }: ClaimPath,
     wait: Duration,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
@@ -313,7 +377,7 @@ pub(crate) async fn release(
 async fn withdraw(
     rest: Rest,
     caller: Caller,
-    ClaimPath { resource, id }: ClaimPath,
+    ClaimPath { resource, id, .. }: ClaimPath,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let token = token_in(&headers)?;

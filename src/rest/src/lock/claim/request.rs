@@ -8,8 +8,8 @@ use recipes::{Resource, ResourceKind};
 use rest_model::{ApiDuration, Mode};
 use serde_json::{Map, Value};
 
+use crate::lock::claim::waiting;
 use crate::problem::Problem;
-use crate::request::wait;
 use crate::session::new_session::bodies;
 
 /// The maximum number of waiters on a lock. We limit them because every read of the lock reads all
@@ -20,19 +20,19 @@ const WAITING_MAX: u32 = 100_000;
 const META_BYTES_MAX: usize = 4096;
 
 bodies! {
-    /// A request to acquire a lock or semaphore using an existing session.
-    #[schema(example = json!({"wait": "10s"}))]
-    ClaimRequest,
+    /// A request to acquire or keep a lock or semaphore.
+    #[schema(example = json!({"ttl": "30s", "wait": "10s"}))]
+    ClaimRequest with ttl name labels,
     /// A request to open a new session and acquire a lock or semaphore with it.
     #[schema(example = json!({"ttl": "60s", "name": "billing-7", "wait": "10s"}))]
     ClaimWithSession,
     {
         /// How long to wait for the claim to be granted, up to `10m`. Defaults to `0s`, which
-        /// returns immediately.
+        /// returns immediately. A `PUT` with a `ttl` waits for at most a third of it.
         wait: Option<ApiDuration>,
         /// Set to `true` to stay in line if the claim hasn't been granted when `wait` runs out, in
-        /// which case the request returns 202. By default, the claim is withdrawn and the request
-        /// returns 409.
+        /// which case the request returns 202. Otherwise, the claim is withdrawn and the request
+        /// returns 409. A `PUT` with a `ttl` and a `wait` always stays in line.
         keep_position: Option<bool>,
         /// Use `shared` to acquire the lock for reading or `exclusive` to acquire it for writing.
         /// Defaults to `exclusive`.
@@ -54,6 +54,7 @@ impl ClaimRequest {
         suffix: Suffix,
     ) -> Result<coordination::lock::ClaimRequest, Problem> {
         let target = self.target(resource)?;
+        let (wait, keep_position) = waiting(&session, self.wait, self.keep_position)?;
         Ok(coordination::lock::ClaimRequest {
             target,
             records: (resource.kind == ResourceKind::RwLocks).then(|| resource.meta()),
@@ -61,8 +62,8 @@ impl ClaimRequest {
             suffix,
             meta: meta_value(self.meta)?,
             waiting_max: Some(WAITING_MAX),
-            wait: wait::validate(self.wait)?,
-            keep_position: self.keep_position.unwrap_or(false),
+            wait,
+            keep_position,
             is_dated: true,
         })
     }
@@ -168,10 +169,6 @@ mod tests {
             .with_claim(&Namespace::default())
             .unwrap_err();
         assert!(missing.detail().starts_with("`ttl` is required"));
-        assert!(
-            serde_json::from_str::<ClaimRequest>(json).is_err(),
-            "an open session has these fields already"
-        );
     }
 
     #[test]

@@ -34,11 +34,19 @@ pub(crate) struct UnlockParams {
     pub(crate) reason: Option<String>,
 }
 
+/// Describes the `If-Match` header of a repeated claim or candidacy in the OpenAPI document.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Header)]
+#[expect(dead_code, reason = "only used in the OpenAPI document")]
+pub(crate) struct HeldWith {
+    /// Once you have a fencing token, send it here in double quotes, as in the `ETag`. The request
+    /// then only renews what you hold, or fails with `claim-lost`. It's never rate limited.
+    #[param(rename = "If-Match", required = false)]
+    if_match: String,
+}
+
 /// Declares the claim routes for one kind of lock, given its paths, operation IDs, and example
 /// bodies.
-///
-/// We don't give an example for the ID of an existing claim. The `/docs` page would prefill it, so
-/// the user's release request would succeed without releasing their actual claim.
 macro_rules! claims_of {
     (
         $module:ident,
@@ -50,9 +58,9 @@ macro_rules! claims_of {
         pub(crate) mod $module {
             use super::*;
 
-            /// Acquire {kind}. Creates a *claim*, which records your request, and a new *session*
-            /// that owns it. Start work only if the returned `state` is `held`. If the claim can't
-            /// be granted right away, the request waits in line for up to `wait`.
+            /// Acquire {kind} with keepalives. Creates a *claim*, which records your request, and a
+            /// new *session* that owns it. Start work only if the returned `state` is `held`. If
+            /// the claim can't be granted right away, the request waits in line for up to `wait`.
             ///
             /// The session and its claim expire after `ttl` unless you renew them with `POST
             /// …/sessions/{session}/keepalive`. Releasing the claim also closes the session.
@@ -103,12 +111,16 @@ macro_rules! claims_of {
                 claim::claim(request, Suffix::NONE).await
             }
 
-            /// Acquire {kind} with an existing session. Creates a claim owned by a session you've
-            /// already opened. Start work only if the returned `state` is `held`.
+            /// Acquire and keep {kind}. Pick a random ID, and repeat this request until `state` is
+            /// `held`. Then add the response's `ETag` as `If-Match`, and repeat it every
+            /// `keepalive_interval_ms`. Stop working on a 409, or `client_deadline_ms` after
+            /// sending the last `PUT` that said `held`. When you're done, `DELETE` the same URL.
             ///
-            /// Generate a new ID suffix for each acquisition, and reuse it only when retrying. A
-            /// retry keeps the same place in line and the same fencing token. Claims with different
-            /// IDs compete with each other even if they belong to the same session.
+            /// A repeat keeps your place in line and your fencing token. It can't change your `ttl`
+            /// or `meta`, and `If-Lock` only guards the request that creates the claim.
+            ///
+            /// To use a shared session instead, give `SESSION.SUFFIX` as the ID and leave out `ttl`
+            /// and `If-Match`. Only the session's keepalives renew such a claim.
             #[utoipa::path(
                 put,
                 path = concat!("/", $tag, "/{name}/claims/{id}"),
@@ -125,11 +137,13 @@ macro_rules! claims_of {
                     (
                         "id" = String,
                         Path,
-                        description = "The ID for the claim, in the form `SESSION.SUFFIX`. \
-                             `SESSION` is the ID of an open session, and `SUFFIX` is 16 to 36 \
-                             random characters from `[0-9a-z-]`, such as a UUID.",
-                        example = "694d805f7877a227.3f1c9a7e5b1d4c58"
+                        description = "A new random UUID for each acquisition, or any 32 to 36 \
+                             letters, digits, and hyphens. In a shared session, use \
+                             `SESSION.SUFFIX`, where `SUFFIX` is 16 to 36 random characters from \
+                             `[0-9a-z-]`.",
+                        example = "0b7c5a1e-93d4-4f6b-8a20-5e1f7c3d9b42"
                     ),
+                    HeldWith,
                     IfLock,
                 ),
                 request_body(content = ClaimRequest, example = json!($known)),
@@ -147,12 +161,12 @@ macro_rules! claims_of {
                         status = 200,
                         description = "The claim was already held, and its fencing token is \
                              unchanged",
-                        body = ClaimDocument
+                        body = ClaimDocument,
+                        headers(("ETag" = String, description = "The claim's fencing token"))
                     ),
                     (
                         status = 202,
-                        description = "The claim is waiting in line because `keep_position` was \
-                             set",
+                        description = "The claim is waiting in line, so repeat the request",
                         body = ClaimDocument
                     ),
                     (status = 404, description = "`session-not-found`, `semaphore-not-found`"),
@@ -189,8 +203,9 @@ macro_rules! claims_of {
                     (
                         "id" = String,
                         Path,
-                        description = "The claim `id` returned by the acquire \
-                         request."
+                        description = "The ID that you chose for the claim, or the `id` in a \
+                             response.",
+                        example = "0b7c5a1e-93d4-4f6b-8a20-5e1f7c3d9b42"
                     ),
                     WaitParams,
                     (
@@ -247,8 +262,9 @@ macro_rules! claims_of {
                     (
                         "id" = String,
                         Path,
-                        description = "The claim `id` returned by the acquire \
-                         request."
+                        description = "The ID that you chose for the claim, or the `id` in a \
+                             response.",
+                        example = "0b7c5a1e-93d4-4f6b-8a20-5e1f7c3d9b42"
                     ),
                     UnlockParams,
                     (
@@ -305,7 +321,7 @@ claims_of!(
         "getLockClaim",
         "releaseLock"
     ],
-    [{"ttl": "60s"}, {}]
+    [{"ttl": "60s"}, {"ttl": "30s", "wait": "10s"}]
 );
 
 claims_of!(
@@ -318,7 +334,7 @@ claims_of!(
         "getRwLockClaim",
         "releaseRwLock"
     ],
-    [{"ttl": "60s", "mode": "shared"}, {"mode": "shared"}]
+    [{"ttl": "60s", "mode": "shared"}, {"ttl": "30s", "wait": "10s", "mode": "shared"}]
 );
 
 claims_of!(
@@ -331,5 +347,5 @@ claims_of!(
         "getPermitClaim",
         "releasePermits"
     ],
-    [{"ttl": "60s"}, {}]
+    [{"ttl": "60s"}, {"ttl": "30s", "wait": "10s"}]
 );
