@@ -224,7 +224,7 @@ fn claims_in(list: &Value) -> &[Value] {
     list["claims"].as_array().expect("a list of claims")
 }
 
-fn path_of(resource: &str, id: &str) -> String {
+pub(crate) fn path_of(resource: &str, id: &str) -> String {
     if resource.starts_with("/elections/") {
         format!("{resource}/candidates/{id}")
     } else {

@@ -139,7 +139,7 @@ impl Client {
     }
 
     /// Sends a request once. If that fails, the client switches endpoints and backs off.
-    pub(super) async fn attempt(
+    pub(crate) async fn attempt(
         &self,
         request: &Request,
         expected: &[u16],

@@ -10,8 +10,8 @@ mod events;
 mod request;
 mod session;
 
-pub(crate) use claim::Claim;
+pub(crate) use claim::{Claim, path_of};
 pub(crate) use client::Client;
 pub(crate) use events::{Connection, Event, Events};
 pub(crate) use request::{Request, Response, number, text};
-pub(crate) use session::Session;
+pub(crate) use session::{Session, millis, session_ttl};

@@ -48,11 +48,7 @@ struct State {
 
 impl Session {
     pub(crate) async fn open(client: &Client) -> Self {
-        let ttl = match client.cluster.condition {
-            Condition::RoundTrips(_) | Condition::Syncs(_) => "7s",
-            _ => "3s",
-        };
-        Self::open_with(client, &json!({"ttl": ttl})).await
+        Self::open_with(client, &json!({"ttl": session_ttl(client)})).await
     }
 
     pub(crate) async fn open_with(client: &Client, settings: &Value) -> Self {
@@ -288,7 +284,15 @@ impl Shared {
     }
 }
 
-fn millis(field: &Value) -> Duration {
+/// Returns a TTL that suits the run's network and disks.
+pub(crate) const fn session_ttl(client: &Client) -> &'static str {
+    match client.cluster.condition {
+        Condition::RoundTrips(_) | Condition::Syncs(_) => "7s",
+        _ => "3s",
+    }
+}
+
+pub(crate) fn millis(field: &Value) -> Duration {
     Duration::from_millis(field.as_u64().expect("a number of milliseconds"))
 }
 

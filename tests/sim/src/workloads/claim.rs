@@ -24,6 +24,13 @@ pub(super) const PERMITS: u64 = 3;
 /// The statuses that a claim's `PUT` can return while the session is alive.
 pub(super) const STATUSES: &[u16] = &[200, 201, 202, 409];
 
+/// What a client asks for when it claims a lock.
+pub(super) struct Demand {
+    pub(super) path: &'static str,
+    pub(super) body: Value,
+    pub(super) permits: u64,
+}
+
 pub(super) struct Held {
     pub(super) claim: Claim,
     pub(super) token: i64,
@@ -161,7 +168,7 @@ pub(super) async fn hold(
     hold_of(document, from, context.cluster.trace.now())
 }
 
-fn hold_of(document: &Value, from: u64, until: u64) -> Hold {
+pub(super) fn hold_of(document: &Value, from: u64, until: u64) -> Hold {
     let key = text(&document["etcd_key"]);
     let (folder, _) = key.rsplit_once('/').expect("a key in a folder");
     Hold {

@@ -1,34 +1,44 @@
-//! Runs three candidates that campaign, proclaim, and resign. Two of them share their sessions.
+//! Runs four candidates that campaign, proclaim, and resign. Two of them share their sessions, and
+//! one only repeats its request.
 //!
 //! The `claim` module checks their terms as leader. Here we check that only the leader can
 //! proclaim, and that an observer always sees a leader paired with a value from that leader's own
 //! session.
 
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use serde_json::{Value, json};
 
-use super::claim::{self, Grants, PERMITS};
+use super::claim::{self, Demand, Grants, PERMITS};
 use super::context::{Context, ensure};
-use super::silent_client;
+use super::{repeater, silent_client};
 use crate::sdk::{Client, Request, Session, number, text};
 
 const ELECTION: &str = "/elections/e";
 
+/// The value of the candidate that doesn't know its session's ID in advance.
+const REPEATER: &str = "repeater";
+
 pub(super) async fn run(context: &Context) {
     context.add_goals(&["holds", "events"]);
-    let [observer, shared, single] = context.clients::<3>();
+    let [observer, shared, single, plain] = context.clients::<4>();
     let grants = Grants::default();
     let candidates = [(shared, 2), (single, 1)]
         .map(|(client, callers)| campaign(context, client, callers, &grants));
+    let repeats = repeater::run(context, &plain, &grants, || Demand {
+        path: ELECTION,
+        body: json!({"value": REPEATER}),
+        permits: PERMITS,
+    });
     let token_in = |event: &str, data: &Value| {
         matches!(event, "leader" | "proclaimed").then(|| {
-            let is_own = text(&data["value"]).starts_with(&text(&data["session"]));
+            let is_own = text(&data["value"]).starts_with(&text(&data["session"]))
+                || (data["value"] == REPEATER && text(&data["id"]).ends_with(repeater::ID_END));
             ensure!(context, is_own, "a leader has another's value: {data}");
             number(&data["token"])
         })
     };
     tokio::select! {
-        _ = join_all(candidates) => grants.check_observed(context),
+        _ = join(join_all(candidates), Box::pin(repeats)) => grants.check_observed(context),
         () = grants.observe(context, &observer, ELECTION, token_in) => {}
     }
 }

@@ -1,15 +1,16 @@
-//! Runs three callers that contend for one kind of lock. Two of them share their sessions.
+//! Runs four callers that contend for one kind of lock. Two of them share their sessions, and one
+//! only repeats its request.
 //!
 //! The `claim` module checks when each caller holds the lock. Mutex holders also write to a key
 //! using `If-Lock`, sometimes after they've released the lock or been frozen. The fencing tokens
 //! written to that key must increase.
 
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use serde_json::{Value, json};
 
-use super::claim::{self, Grants, PERMITS};
+use super::claim::{self, Demand, Grants, PERMITS};
 use super::context::{Context, ensure};
-use super::silent_client;
+use super::{repeater, silent_client};
 use crate::sdk::{Client, Request, Session, number};
 
 /// A key that only the lock holder writes to.
@@ -22,16 +23,9 @@ pub(crate) enum Kind {
     Semaphore,
 }
 
-/// What a client asks for when it claims a lock.
-struct Demand {
-    path: &'static str,
-    body: Value,
-    permits: u64,
-}
-
 pub(super) async fn run(context: &Context, kind: Kind) {
     context.add_goals(&["holds"]);
-    let [other, shared, single] = context.clients::<3>();
+    let [other, shared, single, plain] = context.clients::<4>();
     if kind == Kind::Semaphore {
         let request = Request::put("/semaphores/a").json(&json!({"limit": PERMITS}));
         other.send(&request, &[200, 201]).await;
@@ -43,10 +37,11 @@ pub(super) async fn run(context: &Context, kind: Kind) {
     let grants = Grants::default();
     let contenders = [(shared, 2), (single, 1)]
         .map(|(client, callers)| contend(context, client, callers, kind, &grants));
+    let repeats = repeater::run(context, &plain, &grants, || Demand::draw(&plain, kind));
     let token_in =
         |event: &str, data: &Value| (event == "held").then(|| number(&data["holder"]["token"]));
     tokio::select! {
-        _ = join_all(contenders) => grants.check_observed(context),
+        _ = join(join_all(contenders), Box::pin(repeats)) => grants.check_observed(context),
         () = grants.observe(context, &other, "/locks/a", token_in), if kind == Kind::Mutex => {}
     }
 }

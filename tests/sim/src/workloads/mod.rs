@@ -15,6 +15,7 @@ mod election;
 mod group;
 mod lock;
 mod queue;
+mod repeater;
 mod rollout;
 mod schedule;
 mod session;
