@@ -54,6 +54,20 @@ pub(crate) const SHORT: &[Target] = &[
         bound: Bound::AtLeast(3.0),
     },
     Target {
+        name: "CPU per lock cycle without a session, relative to one in an open session",
+        scenarios: &["plain-lock"],
+        metric: Metric::ServerCpu,
+        against: Reference::Scenario("own-lock"),
+        bound: Bound::AtMost(1.25),
+    },
+    Target {
+        name: "CPU per repeated claim, relative to a keepalive",
+        scenarios: &["plain-renewal"],
+        metric: Metric::ServerCpu,
+        against: Reference::Scenario("rest-keepalive"),
+        bound: Bound::AtMost(2.0),
+    },
+    Target {
         name: "Contended lock throughput with a new lease per cycle, relative to etcd",
         scenarios: &["hot-lock-new-lease"],
         metric: Metric::Throughput,

@@ -24,7 +24,7 @@ use crate::sample::{Failure, Metric, Sample};
 use crate::servers::{Server, ServerKind};
 
 /// The number of clients when each has its own lock.
-const OWNERS: usize = 64;
+pub(super) const OWNERS: usize = 64;
 /// The number of clients when they all contend for one lock.
 const CONTENDERS: usize = 16;
 pub(super) const SESSIONS: &str = "/v1/sessions";
@@ -249,8 +249,8 @@ pub(super) struct Session {
 
 /// The fields we use from a held claim.
 #[derive(Deserialize)]
-struct Claim {
-    token: u64,
+pub(super) struct Claim {
+    pub(super) token: u64,
 }
 
 impl LockHandle {

@@ -18,6 +18,7 @@ mod lock_holder;
 mod many_sessions;
 mod outage;
 mod overload;
+mod plain_lock;
 mod plan;
 mod preload;
 pub(crate) mod request_shapes;
@@ -33,6 +34,7 @@ use limits::LimitedLoad;
 use lock::LockApi;
 pub(crate) use lock_holder::{HolderArguments, run as hold};
 pub(crate) use outage::{Outage, RequestKind};
+use plain_lock::PlainLoad;
 pub(crate) use plan::Plan;
 use users::UserLoad;
 
@@ -78,6 +80,8 @@ pub(crate) enum Scenario {
     HotLock(LockApi),
     /// The hot lock, with a new lease for each cycle.
     HotLockNewLease,
+    /// Uncontended locks that each have their own TTL.
+    Plain(PlainLoad),
     /// A load on emulated disks with a journal and a fixed write latency.
     SlowDisk(DiskLoad),
     /// Many watchers on a single key.
@@ -166,6 +170,9 @@ impl Scenario {
         Self::HotLock(LockApi::Native),
         Self::HotLock(LockApi::Grpc),
         Self::HotLockNewLease,
+        Self::Plain(PlainLoad::Cycle),
+        Self::Plain(PlainLoad::Renewal),
+        Self::Plain(PlainLoad::Keepalive),
         Self::SlowDisk(DiskLoad::Lock),
         Self::SlowDisk(DiskLoad::Put),
         Self::WatchFanOut,
@@ -240,6 +247,7 @@ impl Scenario {
             }
             Self::HotLock(LockApi::Grpc) => "16 clients compete for one lock, using v3lock",
             Self::HotLockNewLease => "16 clients compete for one lock, with a new lease each time",
+            Self::Plain(load) => load.about(),
             Self::SlowDisk(load) => load.about(),
             Self::WatchFanOut => "1,000 watchers on the same key",
             Self::WatcherMemory => "10,000 watchers, each on its own key",
@@ -307,6 +315,7 @@ impl Scenario {
                 self,
                 Self::User(_)
                     | Self::Limits(_)
+                    | Self::Plain(PlainLoad::Keepalive)
                     | Self::Backup
                     | Self::GetOverGrpc
                     | Self::GetOverRest
@@ -421,6 +430,7 @@ impl Scenario {
             Self::OwnLock(api) => lock::own(server, plan, api).await,
             Self::HotLock(api) => lock::hot(server, plan, api).await,
             Self::HotLockNewLease => lock::hot_with_new_leases(server, plan).await,
+            Self::Plain(load) => load.run(server, plan).await,
             Self::SlowDisk(load) => load.run(server, plan).await,
             Self::WatchFanOut => watch::fan_out(server, plan).await,
             Self::WatcherMemory => watch::memory(server, plan).await,
@@ -485,6 +495,7 @@ impl fmt::Display for Scenario {
             Self::HotLock(LockApi::Native) => formatter.write_str("hot-lock"),
             Self::HotLock(LockApi::Grpc) => formatter.write_str("hot-lock-v3lock"),
             Self::HotLockNewLease => formatter.write_str("hot-lock-new-lease"),
+            Self::Plain(load) => formatter.write_str(load.name()),
             Self::SlowDisk(load) => formatter.write_str(load.name()),
             Self::WatchFanOut => formatter.write_str("watch-fan-out"),
             Self::WatcherMemory => formatter.write_str("watchers-10k"),
