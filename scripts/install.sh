@@ -49,6 +49,11 @@ install_tool() { # TOOL
         has mvn || missing "Maven 3.10 or later"
         ;;
     php) has_php || from_system php-{cli,curl,mbstring,guzzlehttp-guzzle} ;;
+    # This stays off the PATH, where it would hide the PHP that has Guzzle.
+    php-8.5) [ -x "$tools/conda/php/bin/php" ] || from_conda php=8.5 || missing "micromamba, for PHP 8.5" ;;
+    ruby) cached ruby || from_conda ruby=4 ruby || has ruby || missing "Ruby 4 or later" ;;
+    dotnet) has dotnet || dotnet_sdk || missing "the .NET 10 SDK" ;;
+    jq) has jq || from_conda jq jq || from_system jq ;;
     # Set CHROMIUM to use a different browser.
     chromium) browser >/dev/null || from_system chromium ;;
     qemu) has qemu-aarch64-static || from_system qemu-user-static ;;
@@ -281,6 +286,12 @@ from_conda() { # 'PACKAGE [DEPENDENCY...]' PROGRAM...
     for program in "${@:2}"; do
         ln -sf "$(program_in "$into" "$program")" "$tools/bin/"
     done
+}
+
+dotnet_sdk() {
+    from_conda dotnet-sdk=10 &&
+        launcher dotnet env DOTNET_CLI_TELEMETRY_OPTOUT=true DOTNET_NOLOGO=1 DOTNET_LTTNG=0 \
+            "$tools/conda/dotnet-sdk/lib/dotnet/dotnet"
 }
 
 # Builds a Go module's binary into the cache.

@@ -31,9 +31,10 @@ call() {
     local response key
     key=$(od -An -N16 -tx1 /dev/urandom | tr -d ' \n')
     response=$(curl -sS --fail-with-body --retry 99 --retry-delay 1 --retry-connrefused -X "$1" "$base$2" \
-        -H "Idempotency-Key: $key" -H "Content-Type: ${4:-application/json}" ${3+--data-binary "$3"}) ||
-        { echo "$response" >&2 && return 1; }
-    echo "$response"
+        -H "Idempotency-Key: $key" -H "Content-Type: ${4:-application/json}" ${3+--data-binary "$3"} \
+        -w '\n%header{revision}') || { echo "$response" >&2 && return 1; }
+    [[ $response =~ $'\n'[0-9]+$ ]] || { echo "no Revision header, so a proxy answered" >&2 && return 1; }
+    echo "${response%$'\n'*}"
 }
 
 # field NAME

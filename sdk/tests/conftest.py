@@ -40,6 +40,12 @@ def pytest_addoption(parser):
         help="a program of followers.json, for the fleet; repeatable",
     )
     parser.addoption(
+        "--example",
+        action="append",
+        default=[],
+        help="a plain HTTP client of examples.json; repeatable",
+    )
+    parser.addoption(
         "--cut-each",
         action="store_true",
         help="cuts each member of the fleet off in turn, so that each follower moves",
@@ -68,21 +74,19 @@ def pytest_sessionstart(session):
     if hasattr(config, "workerinput"):
         return  # The main process built everything.
     options = config.option
-    if not (options.sdk or options.service or options.guide or options.follower):
+    catalogs = ("service", "guide", "follower", "example")
+    if not (options.sdk or any(map(config.getoption, catalogs))):
         raise pytest.UsageError(
-            "choose what to test with --sdk, --service, --guide or --follower"
+            "choose what to test with --sdk, --service, --guide, --follower or --example"
         )
     work = tempfile.mkdtemp(prefix="quorate-sdk-")
     os.environ["QUORATE_SDK_WORK"] = work
     config.add_cleanup(lambda: shutil.rmtree(work))
     for name in driver_names(options):
         Program("drivers", name).build()
-    for name in options.service:
-        Program("services", name).build()
-    for name in options.guide:
-        Program("guides", name).build()
-    for name in options.follower:
-        Program("followers", name).build()
+    for catalog in catalogs:
+        for name in config.getoption(catalog):
+            Program(f"{catalog}s", name).build()
 
 
 def pytest_generate_tests(metafunc):
@@ -90,13 +94,14 @@ def pytest_generate_tests(metafunc):
         # These scenarios run once per driver, even in a mixed run.
         metafunc.parametrize("sdk", driver_names(metafunc.config.option))
         return
-    for option in ("sdk", "service", "guide"):
+    for option in ("sdk", "service", "guide", "example"):
         if option in metafunc.fixturenames:
             metafunc.parametrize(option, metafunc.config.getoption(option))
 
 
 def pytest_terminal_summary(terminalreporter, config):
     options = ["--numprocesses=0", *(f"--sdk={mix}" for mix in config.option.sdk)]
+    options += [f"--example={name}" for name in config.option.example]
     if config.option.seed is not None:
         options.append(f"--seed={config.option.seed}")
     for outcome in ("failed", "error"):

@@ -31,18 +31,27 @@ soon() { # COMMAND...
 
 start() { # NAME EXAMPLE ARGUMENTS... (output goes to "$work/NAME.said")
     : >"$work/$1.said" # Clear any earlier job's output before starting.
-    "examples/curl/$2.sh" "${@:3}" >"$work/$1.said" 2>"$work/$1.errors.said" &
+    "examples/$2.sh" "${@:3}" >"$work/$1.said" 2>"$work/$1.errors.said" &
 }
-run() { "examples/curl/$1.sh" "${@:2}" 2>"$work/run.said"; } # EXAMPLE ARGUMENTS...
+run() { "examples/$1.sh" "${@:2}" 2>"$work/run.said"; } # EXAMPLE ARGUMENTS...
 said() { grep -q "$2" "$work/$1.said"; }          # NAME PATTERN
 responds() { curl -sf "$QUORATE$1" | grep -q "$2"; } # PATH PATTERN
 part() { sed "s/.*\"$1\":\"\([^\"]*\)\".*/\1/"; }    # NAME
 
+waits='{"ttl":"60s","wait":"10s"}'
+
+job_status() {
+    local status=0
+    run http/hold /v1/locks/status/claims "$waits" sh -c 'exit 7' || status=$?
+    [ "$status" = 7 ] || failed "the job's status became $status"
+    responds "/v1/locks/status" '"holder":null' || failed "the lock was not released"
+}
+
 # The second client waits while the first holds the lock, and the fencing tokens increase.
 mutex() {
-    start first mutex "demo" sh -c "echo \$LOCK_TOKEN; while [ ! -e '$work/go-on' ]; do sleep 0.1; done"
+    start first http/hold /v1/locks/demo/claims "$waits" sh -c "echo \$LOCK_TOKEN; while [ ! -e '$work/go-on' ]; do sleep 0.1; done"
     soon said first .
-    start second mutex "demo" sh -c 'echo $LOCK_TOKEN'
+    start second http/hold /v1/locks/demo/claims "$waits" sh -c 'echo $LOCK_TOKEN'
     soon responds "/v1/locks/demo" '"waiting":1'
     ! said second . || failed "two hold the lock"
     touch "$work/go-on"
@@ -51,22 +60,18 @@ mutex() {
     rm "$work/go-on"
 }
 
-# The next keepalive reveals that an operator has broken the lock, so the job stops and the script
-# fails.
-broken_lock() {
-    SESSION_TTL=12 start broken mutex "broken" \
-        sh -c "trap 'echo stopped; exit' TERM; echo working; while [ ! -e '$work/go-on' ]; do sleep 0.1; done"
-    local script=$! holder
-    soon said broken working
-    holder=$(curl -sf "$QUORATE/v1/locks/broken" | part session)
-    curl -sf -X DELETE "$QUORATE/v1/locks/broken/claims/$holder?force=true&reason=test"
-    soon said broken stopped
-    ! wait "$script" || failed "a job without its lock has succeeded"
+# A job doesn't outlive the script that renews its lock.
+killed_script() {
+    start killed http/hold /v1/locks/killed/claims "$waits" sh -c 'echo $$; exec sleep 600'
+    local script=$!
+    soon said killed .
+    kill -KILL "$script"
+    soon eval "! grep -qs '^State:.[^Z]' /proc/$(<"$work/killed.said")/status"
 }
 
 # When a script is told to terminate, it keeps its lock until its job exits.
 slow_stop() {
-    start slow mutex "slow" \
+    start slow http/hold /v1/locks/slow/claims "$waits" \
         sh -c "trap 'echo stopping' TERM; echo working; while [ ! -e '$work/go-on' ]; do sleep 0.1; done"
     local script=$!
     soon said slow working
@@ -79,28 +84,13 @@ slow_stop() {
     rm "$work/go-on"
 }
 
-# Both candidates report the same leader. The leader resigns when it's stopped, so the other
-# candidate takes over immediately.
-leader_election() {
-    start anna leader_election "post" anna
-    local anna=$!
-    soon said anna '^elected leader'
-    start bert leader_election "post" bert
-    local bert=$!
-    soon said bert '^anna is the leader'
-    kill "$anna"
-    soon said bert '^elected leader'
-    kill "$bert"
-    soon responds "/v1/elections/post" '"leader":null'
-}
-
 # A client receives each release as a whole.
 config_push() {
-    run config_push shop/prod '{"size": "small"}' >/dev/null
-    start follower config_push shop/prod
+    run curl/config_push shop/prod '{"size": "small"}' >/dev/null
+    start follower curl/config_push shop/prod
     local follower=$!
     soon said follower '^message.*small'
-    run config_push shop/prod '{"size": "large", "colour": "red"}' >/dev/null
+    run curl/config_push shop/prod '{"size": "large", "colour": "red"}' >/dev/null
     soon said follower '^message.*red.*large'
     kill "$follower"
 }
@@ -108,7 +98,7 @@ config_push() {
 # The watcher prints the existing keys, followed by a change.
 watch_sse() {
     curl -sf -X PUT "$QUORATE/v1/kv/followed/key" --data-binary before >/dev/null
-    start watcher watch_sse "followed/key"
+    start watcher curl/watch_sse "followed/key"
     local watcher=$!
     soon said watcher '^snapshot.*before'
     curl -sf -X PUT "$QUORATE/v1/kv/followed/key" --data-binary changed >/dev/null
@@ -116,7 +106,7 @@ watch_sse() {
     kill "$watcher"
 }
 
-for example in mutex broken_lock slow_stop leader_election config_push watch_sse; do
+for example in mutex job_status killed_script slow_stop config_push watch_sse; do
     echo "$example"
     "$example"
 done
@@ -138,7 +128,7 @@ fenced 9 balance second
 ! fenced 8 balance late 2>/dev/null || failed "a stale token was taken"
 ! fenced 8 rate late 2>/dev/null || failed "a stale token was taken where the new holder has not written"
 
-run mutex fenced sh -c "examples/fencing/fenced_writer.py '$store' fenced \$LOCK_TOKEN other 1"
+run http/hold /v1/locks/fenced/claims "$waits" sh -c "examples/fencing/fenced_writer.py '$store' fenced \$LOCK_TOKEN other 1"
 
 echo "with authentication on a token says who asks"
 post() { curl -sf "$QUORATE/v3/auth/$1" -d "$2"; } # PATH DOCUMENT
@@ -146,5 +136,5 @@ post user/add '{"name":"root","password":"secret"}' >/dev/null
 post user/grant '{"user":"root","role":"root"}' >/dev/null
 post enable '{}' >/dev/null
 QUORATE_TOKEN=$(post authenticate '{"name":"root","password":"secret"}' | part token)
-! run mutex "guarded" true || failed "nobody in particular took a lock"
-[ "$(QUORATE_TOKEN=$QUORATE_TOKEN run mutex "guarded" sh -c 'echo $LOCK_TOKEN')" -gt 0 ]
+! run http/hold /v1/locks/guarded/claims "$waits" true || failed "nobody in particular took a lock"
+[ "$(QUORATE_TOKEN=$QUORATE_TOKEN run http/hold /v1/locks/guarded/claims "$waits" sh -c 'echo $LOCK_TOKEN')" -gt 0 ]

@@ -31,14 +31,14 @@ proxies='nginx haproxy python-clients node-packages chromium'
 #
 # The slowest suites come first.
 suites="
-sdk            | quick | !sdk.sh all        | $drivers libfaketime                 | the shared scenarios, with mixed SDKs
+sdk            | quick | !sdk.sh all        | $drivers libfaketime jq              | the shared scenarios, with mixed SDKs
 console        | quick | !console.sh 7      | node-packages chromium               | a seventh of the console's checks, in Chromium
 console-long   | long  | !console.sh 1      | node-packages chromium               | the console in Chromium
 aetcd          | quick | aetcd.sh           | aetcd-tests etcd-3.5                 | aetcd (Python), its own tests
 etcd3-python   | quick | etcd3_python.sh    | etcd3-tests etcd-3.5                 | etcd3 (Python), its own tests
 tooz           | quick | tooz.sh            | python-clients                       | tooz (Python) on etcd3gw, its own tests
 cluster        | quick | !cluster.sh        | etcd-3.4                             | etcdctl and a cluster, as in the tutorial
-docs           | quick | !docs.sh           | python-sdk node-packages ip etcd-3.5 grpcurl python-protoc | the commands of the README and the guides
+docs           | quick | !docs.sh           | python-sdk node-packages ip jq etcd-3.5 grpcurl python-protoc | the commands of the README and the guides
 production     | quick | !production.sh     | python-sdk node go java minio        | a secure cluster, from init to a restore
 schemathesis   | long  | @schemathesis.sh   | python-openapi                       | schemathesis over /openapi.json
 etcd-client    | quick | etcd_client.sh     | etcd-client-tests etcd-3.4           | etcd-client (Rust), its own tests
@@ -58,11 +58,12 @@ tls            | quick | !tls.sh            | etcd-3.4                          
 etcdctl        | quick | etcdctl.sh         | etcd-3.4                             | etcdctl 3.4
 auth           | quick | auth.sh            | etcd-3.4                             | etcdctl 3.4, users and roles
 etcdctl-3.5    | quick | etcdctl_35.sh      | etcd-3.5                             | etcdctl 3.5
-examples       | quick | @examples.sh       | python node                          | examples/
+examples       | quick | @examples.sh       | python node jq                       | examples/
 postgresql     | quick | !postgresql.sh     | python postgresql                    | the fencing guide's SQL, with frozen holders
 reference      | quick | !reference.sh      | python                               | the generated pages in docs/reference
 stored-data    | quick | !stored_data.sh    | python                               | the files that past releases stored
 services       | long  | !sdk.sh services   | $drivers nginx node-packages         | rolling restarts of the example services
+http-clients   | long  | !sdk.sh examples   | python-scenarios jq ruby php-8.5 dotnet | the clients in examples/http
 guides         | quick | !sdk.sh guides     | $drivers                             | the code of the guides, with each SDK
 routine        | quick | !../routine/run.sh quick | python-sdk go-client prometheus | clients through routine work
 sdk-java       | quick | !sdk.sh java       | maven                                | the SDK for Java, its own tests
@@ -84,7 +85,10 @@ trap 'wait; rm -rf "$work"' EXIT
 # Runs one suite and writes its output and verdict (ok, FAILED, or SKIPPED) to files. Exit status 77
 # means the suite was skipped, and its last line of output says why.
 suite() { # NAME COMMAND TOOLS
-    local name=$1 command=$2 verdict=ok status=0 began=$SECONDS
+    local name=$1 command=$2 verdict=ok status=0
+    # Next to the scenarios' many workers, the browser gets so little CPU that pages time out.
+    until [[ $name != console* || " ${names[*]} " != *' sdk '* || -e $work/sdk/verdict ]]; do sleep 1; done
+    local began=$SECONDS
     local own=$work/$name member=("$binary") words needed
     read -ra words <<<"tests/clients/${command#[@!]}"
     read -ra needed <<<"$3"

@@ -5,6 +5,7 @@
 #     sdk.sh all PROGRAM        runs each scenario of sdk/tests once, with mixed SDKs
 #     sdk.sh each PROGRAM       runs each scenario with each SDK
 #     sdk.sh services PROGRAM   restarts the replicas of each example service
+#     sdk.sh examples PROGRAM   has the plain HTTP clients contend through faults
 #     sdk.sh guides PROGRAM     runs the code of the guides with each SDK
 #     sdk.sh fleet PROGRAM      takes nginx, a browser and Python through bad releases and outages
 #     sdk.sh full-fleet PROGRAM does that with each SDK, cuts each member off, and adds canaries
@@ -23,7 +24,11 @@ mixed=$(IFS=+ && echo "${drivers[*]}")
 
 case $1 in
 all)
-    sdk/tests/run.sh --quiet --sdk "$mixed" --seed="$(test_seed)"
+    sdk/tests/run.sh --quiet --sdk "$mixed" --example shell --seed="$(test_seed)"
+    ;;
+examples)
+    sdk/tests/run.sh scenarios/test_example_clients.py --quiet --numprocesses=2 \
+        --example={shell,ruby,php,csharp}
     ;;
 crashes)
     ulimit -n "$(ulimit -Hn)"

@@ -30,8 +30,9 @@ class Program:
         for step in self._entry.get("build", []):
             subprocess.run([self._expand(word) for word in step], check=True, cwd=ROOT)
 
-    def start(self, log, env=None, port=None, **options):
+    def start(self, log, env=None, port=None, arguments=(), **options):
         command = [self._expand(word, port) for word in self._entry["run"]]
+        command += arguments
         environment = os.environ | (env or {})
         for name, value in self._entry.get("env", {}).items():
             environment[name] = self._expand(value, port)

@@ -8,6 +8,7 @@ from contextlib import ExitStack, closing
 
 import pytest
 from quorate_harness import Process, eventually
+from quorate_harness.guide_client import Holder
 
 from harness.plain_client import load_client
 from harness.production import ProductionCluster
@@ -52,7 +53,6 @@ def test_locks_survive_partition_of_their_member(
     for name, value in env.items():
         monkeypatch.setenv(name, value)
     plain_client = load_client(monkeypatch, urls)
-    plain_client.TTL = TTL
     options = {"endpoints": urls, "ca": cluster.ca, "token_file": str(token_file)}
     clients = {p.name: connect(program=p, ttl=TTL, **options) for p in programs}
     commands = {
@@ -78,7 +78,8 @@ def test_locks_survive_partition_of_their_member(
             process = stack.enter_context(Process(command, log, env=cluster.env | env))
             eventually(log.read_text, f"the CLI to acquire {path}")
             processes.append(process)
-        plain_lock = stack.enter_context(plain_client.Claim("/v1/locks/plain/claims"))
+        plain_lock = Holder(plain_client, "/v1/locks/plain/claims", ttl=TTL)
+        stack.enter_context(plain_lock)
         handles = [client.hold(name) for name, client in clients.items()]
         for relay in others:
             relay.stop_shedding()
@@ -90,7 +91,7 @@ def test_locks_survive_partition_of_their_member(
 
             for process in processes:
                 process.assert_running()
-            assert not plain_lock.is_lost()
+            plain_lock.raise_if_lost()
             for name in [*clients, "cli", "raw", "plain"]:
                 assert api.get(f"locks/{name}")["holder"], name
             assert api.get("elections/cli")["leader"]

@@ -12,67 +12,86 @@ from harness.proxy import Action
 
 
 @pytest.fixture
-def client(monkeypatch, proxy):
-    return load_client(monkeypatch, proxy.urls)
+def client(monkeypatch, proxy, api):
+    monkeypatch.setenv("QUORATE_NAMESPACE", api.namespace)
+    client = load_client(monkeypatch, proxy.urls)
+    client.skipped = 0
+    client.now = lambda: time.monotonic() + client.skipped
+    return client
 
 
 @pytest.fixture
-def lock(client, api):
-    return client.Claim(f"/v1/ns/{api.namespace}/locks/x/claims")
+def lock(client):
+    return client.hold("/v1/locks/x/claims")
 
 
 def assert_free(api):
     assert not api.attempt("GET", "locks/x")[1].get("holder")
 
 
-def test_lock_survives_slow_responses_and_unresponsive_member(
-    lock, proxy, cluster, api
-):
-    proxy.outage(Action.HANG, "keepalive", member=cluster.members[0])
-    proxy.outage(Action.SLOW, seconds=3)
-    with lock:
-        opened = lock.confirmed
-        eventually(lambda: lock.confirmed > opened or lock.is_lost(), "a keepalive")
-        assert not lock.is_lost()
+def test_lock_survives_an_unresponsive_member(client, lock, proxy, cluster, api):
+    with lock as tokens:
+        token = next(tokens)
+        proxy.outage(Action.HANG, member=cluster.members[0])
+        client.skipped = 10
+        assert next(tokens) == token
+        renewal = proxy.matching("^PUT ")[-1]
+        assert (renewal.headers["if-match"], renewal.status) == (f'"{token}"', 200)
     assert_free(api)
 
 
 def test_release_is_retried(lock, proxy, api):
     proxy.inject(Action.DROP_REQUEST, "^DELETE ", times=3)
-    with lock:
-        assert api.get("locks/x")["holder"]["token"] == lock.token
+    with lock as tokens:
+        assert next(tokens) == api.get("locks/x")["holder"]["token"]
     assert_free(api)
 
 
-def test_plain_client_uses_same_namespace_as_sdks(monkeypatch, cluster, api):
-    monkeypatch.setenv("QUORATE_NAMESPACE", api.namespace)
-    with load_client(monkeypatch, cluster.urls).Claim("/v1/locks/x/claims") as lock:
-        assert api.get("locks/x")["holder"]["token"] == lock.token
+def test_lost_response_does_not_queue_the_client_behind_itself(lock, proxy, api):
+    proxy.inject(Action.DROP_RESPONSE, "^PUT ")
+    with lock as tokens:
+        assert next(tokens) == api.get("locks/x")["holder"]["token"]
+        assert api.get("locks/x")["waiting"] == 0
 
 
-def test_grant_after_long_outage_is_confirmed_by_keepalive(client, lock, proxy):
-    outage = proxy.inject(Action.FAIL)
-    # From the client's point of view, the failed attempt lasts past its deadline.
-    client.now = lambda: time.monotonic() + (22 if outage.hits else 0)
-    with lock:
-        assert proxy.matching("keepalive")
-        assert not lock.is_lost()
+def test_late_grant_is_renewed_before_work_starts(client, lock, proxy):
+    client.now = lambda: time.monotonic() + (11 if proxy.requests else 0)
+    with lock as tokens:
+        next(tokens)
+        assert len(proxy.matching("^PUT ")) == 2
 
 
-def test_failed_wait_withdraws_claim(client, lock, proxy, api):
+def test_failed_wait_withdraws_claim(lock, proxy, api):
     api.hold("x")
-    proxy.inject(Action.FAIL, "^GET ", status=403, code="permission-denied")
-    with pytest.raises(client.Refused, match="permission-denied"), lock:
-        pass
+    proxy.inject(Action.DROP_RESPONSE, "^PUT ")
+    proxy.inject(Action.FAIL, "^PUT ", status=403, code="permission-denied")
+    with pytest.raises(RuntimeError, match="permission-denied"), lock as tokens:
+        next(tokens)
     assert api.get("locks/x")["waiting"] == 0
 
 
-def test_partitioned_holder_detects_loss_before_lock_is_freed(client, proxy, api):
-    client.TTL = 9
-    with client.Claim(f"/v1/ns/{api.namespace}/locks/x/claims") as lock:
-        proxy.outage(Action.HANG, "keepalive")
-        api.expect(f"sessions/{lock.claim['session']}", {"status": 404})
-        assert lock.is_lost()
+def test_broken_lock_is_not_acquired_again(client, lock, api):
+    with lock as tokens:
+        next(tokens)
+        api.break_lock("x")
+        client.skipped = 10
+        with pytest.raises(RuntimeError, match="claim-lost"):
+            next(tokens)
+        assert_free(api)
+
+
+@pytest.mark.parametrize("action", [Action.HANG, Action.FAIL])
+def test_holder_without_a_member_stops_before_lock_is_freed(
+    action, client, lock, proxy, api
+):
+    with lock as tokens:
+        token = next(tokens)
+        page = "application/json", f'{{"state":"held","token":{token}}}'
+        proxy.outage(action, "^PUT ", status=200, page=page)
+        client.skipped = 18
+        with pytest.raises(TimeoutError):
+            next(tokens)
+        assert api.get("locks/x")["holder"]["token"] == token
 
 
 def test_election_works_with_access_token_and_ca(monkeypatch, tmp_path):
@@ -82,16 +101,20 @@ def test_election_works_with_access_token_and_ca(monkeypatch, tmp_path):
         monkeypatch.setenv("QUORATE_TOKEN", token)
         monkeypatch.setenv("QUORATE_CA_FILE", str(cluster.ca))
         client = load_client(monkeypatch, cluster.urls)
-        first = client.Claim("/v1/elections/e/candidates", value="one")
-        second = client.Claim("/v1/elections/e/candidates", value="two")
 
         def lead():
-            with second:
-                return second.token
+            with client.hold("/v1/elections/e/candidates", value="two") as tokens:
+                return next(tokens)
+
+        def has_waiter():
+            return (client.send("GET", "/v1/elections/e", TIMEOUT) or {}).get("waiting")
 
         with ThreadPoolExecutor() as threads:
-            with first:
-                term = threads.submit(lead)
-                eventually(lambda: hasattr(second, "path"), "the second candidacy")
-                assert second.claim["state"] == "candidate"
-            assert term.result(TIMEOUT) > first.token
+            with client.hold("/v1/elections/e/candidates", value="one") as tokens:
+                first = next(tokens)
+                second = threads.submit(lead)
+                eventually(
+                    lambda: next(tokens) and has_waiter(), "the second candidacy"
+                )
+                assert not second.done()
+            assert second.result(TIMEOUT) > first

@@ -19,6 +19,7 @@ FILES = {
         # sdk/tests covers the real nginx.
         "bin/nginx": '#!/bin/sh\n[ "$1" != -t ] || shift\ngrep -q events "$2"\n',
     },
+    "docs/clients/http.md": JOB,
     "docs/clients/shell.md": JOB,
     "docs/recipes/lock.md": JOB,
     "docs/recipes/queue.md": JOB,

@@ -54,6 +54,7 @@ cd "$WORK" && ip link set lo up && ip address add 10.0.0.1/32 dev lo
 exec 2>&1
 # A busy machine can stall for seconds.
 export QUORATE_COMMAND_TIMEOUT=60s QUORATE_DIAL_TIMEOUT=30s
+uuidgen() { cat /proc/sys/kernel/random/uuid; }
 until_output() {
     : >stream.out
     env "$@" >stream.out & local stream=$!

@@ -13,11 +13,12 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from functools import partial
 from http.client import HTTPSConnection
 
 import grpc
 from aetcd import rpc
-from quorate_harness import TIMEOUT, Member, work_directory
+from quorate_harness import TIMEOUT, Member, guide_client, work_directory
 
 import resends
 from deployment import NAMES, ROOT, Deployment, eventually
@@ -72,37 +73,54 @@ class Holders:
 
     def __init__(self, site):
         self.site = site
-        page = (ROOT / "docs/clients/http.md").read_text()
-        source = re.search(r"```python\n(.*?)\nsignal\.", page, re.DOTALL)[1]
         self.locks = {}
+        self.clients = []
         for proxy, port in site.proxies.items():
-            client = {}
-            exec(source, client)
-            client.update(MEMBERS=[f"https://127.0.0.1:{port}"], TOKEN=site.token, TLS=site.tls)
-            # With as many holders as members, a single round of keepalives reaches
-            # every member.
+            # With as many holders as members, a single round of renewals reaches every
+            # member.
             for name in (f"{proxy}-{index}" for index in range(len(NAMES))):
-                self.locks[name] = client["Claim"](f"/v1/locks/{name}/claims").__enter__()
+                client = guide_client.load()
+                client.MEMBERS, client.TLS = [f"https://127.0.0.1:{port}"], site.tls
+                client.HEADERS["Authorization"] = f"Bearer {site.token}"
+                client.skipped = 0
+                client.now = lambda client=client: time.monotonic() + client.skipped
+                client.confirmed = []
+                client.send = partial(self._send, client, client.send)
+                self.clients.append(client)
+                self.locks[name] = guide_client.Holder(client, f"/v1/locks/{name}/claims").__enter__()
+
+    @staticmethod
+    def _send(client, send, *arguments):
+        sent = client.now()
+        response = send(*arguments)
+        if response:
+            client.confirmed.append(sent)
+        return response
 
     def renew(self):
-        """Make each holder send a keepalive now, so that it runs into the current
+        """Make each holder renew its lock now, so that it runs into the current
         failure.
         """
-        began = time.clock_gettime(time.CLOCK_BOOTTIME)
-        for lock in self.locks.values():
-            lock.is_due = lambda lock=lock: lock.confirmed < began or type(lock).is_due(lock)
+        began = [self._skip_to_renewal(client) for client in self.clients]
 
         def have_results():
-            assert all(lock.confirmed >= began or lock.is_lost() for lock in self.locks.values())
+            for lock in self.locks.values():
+                lock.raise_if_lost()
+            assert all(client.confirmed[-1] >= due for client, due in zip(self.clients, began, strict=True))
 
         eventually(have_results)
-        lost = [name for name, lock in self.locks.items() if lock.is_lost()]
-        assert not lost, f"lost: {lost}"
+
+    @staticmethod
+    def _skip_to_renewal(client):
+        """Advance the client's clock until a renewal is due, and return that time."""
+        due = client.confirmed[-1] + 10
+        client.skipped += max(0, due - client.now())
+        return due
 
     def release(self):
-        for lock in self.locks.values():
-            claim = eventually(self.site.call, self.site.members["n1"], "GET", lock.path)
-            assert (claim["state"], claim["token"]) == ("held", lock.claim["token"]), claim
+        for name, lock in self.locks.items():
+            state = eventually(self.site.call, self.site.members["n1"], "GET", f"/v1/locks/{name}")
+            assert state["holder"]["token"] == lock.token, state
         self.renew()
         at_once(lambda lock: lock.__exit__(), self.locks.values())
 

@@ -7,19 +7,12 @@ closed.
 """
 
 import json
-import re
 import select
 import sys
-from pathlib import Path
 
-page = (Path(__file__).parents[3] / "docs/clients/http.md").read_text()
-client = {}
-exec(re.search(r"```python\n(.*?)\nwith Claim", page, re.DOTALL)[1], client)  # noqa: S102
+from quorate_harness import guide_client
 
-with client["Claim"](f"/v1/{sys.argv[1]}/claims") as lock:
-    print(json.dumps({"token": lock.token}), flush=True)
-    is_done = False
-    while not is_done:
-        is_done, _, _ = select.select([sys.stdin], [], [], 0.2)
-        if lock.is_lost():
-            sys.exit("the lock is lost")
+with guide_client.load().hold(f"/v1/{sys.argv[1]}/claims") as tokens:
+    print(json.dumps({"token": next(tokens)}), flush=True)
+    while not select.select([sys.stdin], [], [], 0.2)[0]:
+        next(tokens)
