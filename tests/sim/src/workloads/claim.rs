@@ -18,8 +18,9 @@ use tokio::time::{Instant, timeout};
 use super::context::{Context, ensure};
 use crate::sdk::{Claim, Client, Event, Events, Request, Session, number, text};
 
-/// The number of permits per lock. An exclusive holder takes all of them, while a reader takes one.
-pub(super) const PERMITS: u64 = 3;
+/// The number of permits per lock. An exclusive holder takes all of them, while a reader takes one,
+/// so there must be at least as many as there are callers.
+pub(super) const PERMITS: u64 = 6;
 
 /// The statuses that a claim's `PUT` can return while the session is alive.
 pub(super) const STATUSES: &[u16] = &[200, 201, 202, 409];

@@ -16,6 +16,8 @@ use crate::sdk::{Client, Request, Session, number};
 /// A key that only the lock holder writes to.
 const GUARDED: &str = "/default/kv/guarded";
 
+const SEMAPHORE_LIMIT: u64 = 3;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Mutex,
@@ -27,7 +29,7 @@ pub(super) async fn run(context: &Context, kind: Kind) {
     context.add_goals(&["holds"]);
     let [other, shared, single, plain] = context.clients::<4>();
     if kind == Kind::Semaphore {
-        let request = Request::put("/semaphores/a").json(&json!({"limit": PERMITS}));
+        let request = Request::put("/semaphores/a").json(&json!({"limit": SEMAPHORE_LIMIT}));
         other.send(&request, &[200, 201]).await;
     }
     if kind == Kind::Mutex {
@@ -128,8 +130,9 @@ impl Demand {
             }
             Kind::Semaphore => {
                 demand.path = "/semaphores/a";
-                demand.permits = rng.between(1, 2);
-                demand.body["permits"] = json!(demand.permits);
+                let permits = rng.between(1, 2);
+                demand.permits = permits * PERMITS / SEMAPHORE_LIMIT;
+                demand.body["permits"] = json!(permits);
             }
             Kind::Mutex => {}
         }
