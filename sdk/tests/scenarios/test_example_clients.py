@@ -4,6 +4,7 @@ Every client appends a line with its fencing token to the same file for each ste
 work. If two holders overlapped, the tokens in that file would go down.
 """
 
+import itertools
 import json
 import os
 import subprocess
@@ -63,7 +64,7 @@ def test_holders_never_overlap_while_members_fail(pytestconfig, tmp_path):
     examples = pytestconfig.option.example
     if not examples:
         pytest.skip("no --example is selected")
-    resources = [Resource(path, tmp_path, "6s") for path in (LOCK, ELECTION)]
+    resources = [Resource(path, tmp_path, "9s") for path in (LOCK, ELECTION)]
     # Every resource needs at least two contenders.
     contenders = [
         (r, e) for r in resources for e in examples * (1 + (len(examples) == 1))
@@ -72,8 +73,11 @@ def test_holders_never_overlap_while_members_fail(pytestconfig, tmp_path):
     is_over = threading.Event()
 
     def contend(resource, example, env):
-        while not is_over.is_set():
-            with resource.start(example, 30, env) as client:
+        # The longer job needs a renewal.
+        for steps in itertools.cycle([40, 3]):
+            if is_over.is_set():
+                return
+            with resource.start(example, steps, env) as client:
                 while client.poll() is None and not is_over.wait(0.1):
                     pass
                 if client.returncode == 0:
@@ -106,7 +110,7 @@ def test_holders_never_overlap_while_members_fail(pytestconfig, tmp_path):
                 await_progress()
             # Without a quorum, every holder has to stop by itself.
             with first.frozen(), cluster.members[1].frozen():
-                time.sleep(7)
+                time.sleep(10)
             await_progress()
 
             eventually(
@@ -124,7 +128,7 @@ def test_holders_never_overlap_while_members_fail(pytestconfig, tmp_path):
 def test_only_a_member_can_confirm_a_claim(
     example, path, cluster, api, proxy, tmp_path
 ):
-    resource = Resource(path, tmp_path, "15s")
+    resource = Resource(path, tmp_path, "30s")
     env = {"QUORATE": ",".join(proxy.urls), "QUORATE_NAMESPACE": api.namespace}
     with resource.start(example, 10_000, env) as holder:
         resource.await_next_holder()
@@ -135,8 +139,8 @@ def test_only_a_member_can_confirm_a_claim(
                 {
                     "state": "held",
                     "token": token,
-                    "keepalive_interval_ms": 5000,
-                    "client_deadline_ms": 10_000,
+                    "keepalive_interval_ms": 10_000,
+                    "client_deadline_ms": 20_000,
                 }
             ),
         )

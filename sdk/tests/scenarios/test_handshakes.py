@@ -41,25 +41,28 @@ def test_only_immediate_handshake_close_triggers_failover(
     """
 
     def open_session(program):
-        relay = new_relay()
+        relay, spare = new_relay(), new_relay()
+        # On a slow machine, the client could fail over before the scenario begins.
+        spare.shed(0)
         client = connect(
             program.name,
             program=program,
-            endpoints=[relay.url, *cluster.urls],
+            endpoints=[relay.url, spare.url],
             endpoints_in_order=True,
             ca=cluster.ca,
             timeout=CALL_SECONDS,
         )
         # Holding a lock briefly gives us a session with keepalives but no stream.
         client.hold(program.name).release()
-        return client, relay
+        spare.stop_shedding()
+        return client, relay, len(client.opening.unread("state"))
 
-    def has_expected_outcome(client, relay, call, seconds):
+    def has_expected_outcome(client, relay, seen, call, seconds):
         ends = eventually(lambda: call.unread("counter", "error"), "the call's end")
-        states = [event["state"] for event in client.opening.unread("state")]
+        states = [event["state"] for event in client.opening.unread("state")[seen:]]
         has_moved = "suspended" in states
         is_served = ends[0]["is"] == "counter"
-        outcomes[client.driver.sdk] = relay.has_shed, ends[0], states
+        outcomes[client.driver.sdk] = client.driver.sdk, relay.has_shed, ends[0], states
         return relay.has_shed and is_served and has_moved == (seconds == 0)
 
     outcomes = {}
@@ -68,7 +71,7 @@ def test_only_immediate_handshake_close_triggers_failover(
         for _ in range(TRIES):
             sessions = {program: open_session(program) for program in left}
             calls = {}
-            for program, (client, relay) in sessions.items():
+            for program, (client, relay, _) in sessions.items():
                 relay.shed(seconds)
                 calls[program] = client.do("counter_get", name="x")
             left = [

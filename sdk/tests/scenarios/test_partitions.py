@@ -78,20 +78,21 @@ def test_locks_survive_partition_of_their_member(
             process = stack.enter_context(Process(command, log, env=cluster.env | env))
             eventually(log.read_text, f"the CLI to acquire {path}")
             processes.append(process)
-        plain_lock = Holder(plain_client, "/v1/locks/plain/claims", ttl=TTL)
+        plain_lock = Holder(plain_client, "/v1/locks/plain/claims")
         stack.enter_context(plain_lock)
         handles = [client.hold(name) for name, client in clients.items()]
         for relay in others:
             relay.stop_shedding()
 
         with cluster.cut_off(member):
+            await_plain_renewal = plain_lock.hasten_renewal()
             # A new leader restarts every TTL, so we count from the election.
             cluster.leader()
             time.sleep(TTL + 1)
 
             for process in processes:
                 process.assert_running()
-            plain_lock.raise_if_lost()
+            await_plain_renewal()
             for name in [*clients, "cli", "raw", "plain"]:
                 assert api.get(f"locks/{name}")["holder"], name
             assert api.get("elections/cli")["leader"]

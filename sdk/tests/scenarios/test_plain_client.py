@@ -14,10 +14,7 @@ from harness.proxy import Action
 @pytest.fixture
 def client(monkeypatch, proxy, api):
     monkeypatch.setenv("QUORATE_NAMESPACE", api.namespace)
-    client = load_client(monkeypatch, proxy.urls)
-    client.skipped = 0
-    client.now = lambda: time.monotonic() + client.skipped
-    return client
+    return load_client(monkeypatch, proxy.urls)
 
 
 @pytest.fixture
@@ -58,7 +55,7 @@ def test_late_grant_is_renewed_before_work_starts(client, lock, proxy):
     client.now = lambda: time.monotonic() + (11 if proxy.requests else 0)
     with lock as tokens:
         next(tokens)
-        assert len(proxy.matching("^PUT ")) == 2
+        assert "if-match" in proxy.matching("^PUT ")[-1].headers
 
 
 def test_failed_wait_withdraws_claim(lock, proxy, api):

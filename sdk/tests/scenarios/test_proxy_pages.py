@@ -30,7 +30,7 @@ def test_no_call_succeeds_without_a_member(each_program, connect, new_proxy):
             )
             for call, command, success in calls:
                 event = call.outcome(success)
-                case = command, status, page, event
+                case = f"{command}, {status}, {page}: {event}"
                 assert event["is"] == "error", case
                 # Anything else would claim to know something about the cluster.
                 assert event["error"] in ("Unavailable", "Problem"), case

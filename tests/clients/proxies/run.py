@@ -13,7 +13,6 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from functools import partial
 from http.client import HTTPSConnection
 
 import grpc
@@ -74,7 +73,6 @@ class Holders:
     def __init__(self, site):
         self.site = site
         self.locks = {}
-        self.clients = []
         for proxy, port in site.proxies.items():
             # With as many holders as members, a single round of renewals reaches every
             # member.
@@ -82,40 +80,14 @@ class Holders:
                 client = guide_client.load()
                 client.MEMBERS, client.TLS = [f"https://127.0.0.1:{port}"], site.tls
                 client.HEADERS["Authorization"] = f"Bearer {site.token}"
-                client.skipped = 0
-                client.now = lambda client=client: time.monotonic() + client.skipped
-                client.confirmed = []
-                client.send = partial(self._send, client, client.send)
-                self.clients.append(client)
                 self.locks[name] = guide_client.Holder(client, f"/v1/locks/{name}/claims").__enter__()
-
-    @staticmethod
-    def _send(client, send, *arguments):
-        sent = client.now()
-        response = send(*arguments)
-        if response:
-            client.confirmed.append(sent)
-        return response
 
     def renew(self):
         """Make each holder renew its lock now, so that it runs into the current
         failure.
         """
-        began = [self._skip_to_renewal(client) for client in self.clients]
-
-        def have_results():
-            for lock in self.locks.values():
-                lock.raise_if_lost()
-            assert all(client.confirmed[-1] >= due for client, due in zip(self.clients, began, strict=True))
-
-        eventually(have_results)
-
-    @staticmethod
-    def _skip_to_renewal(client):
-        """Advance the client's clock until a renewal is due, and return that time."""
-        due = client.confirmed[-1] + 10
-        client.skipped += max(0, due - client.now())
-        return due
+        for wait in [lock.hasten_renewal() for lock in self.locks.values()]:
+            wait()
 
     def release(self):
         for name, lock in self.locks.items():
