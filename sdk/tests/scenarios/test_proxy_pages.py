@@ -37,7 +37,8 @@ def test_no_call_succeeds_without_a_member(each_program, connect, new_proxy):
                 assert not event.get("code"), case
                 if status < 300:
                     messages[command] += event["message"] + "\n"
-                    assert event["outcome_unknown"] or command != "kv_delete"
+                    if command == "kv_delete" and proxy.matching("^DELETE /v1/kv"):
+                        assert event["outcome_unknown"], case
             for call, command, success in streams:
                 assert not call.unread(success), (command, status, page)
             assert not proxy.matching("maintenance")

@@ -104,8 +104,8 @@ final class Exchange implements Response, AutoCloseable {
       } else {
         connections.exchanges.remove(this);
       }
-    } catch (IOException | IllegalStateException e) {
-      // The library throws IllegalStateException if an abort lands between two of its steps.
+    } catch (IOException | IllegalStateException | NullPointerException e) {
+      // The library throws the last two if an abort lands between two of its steps.
       wasClosedWhileIdle = isClose(e) && response == null && !message.isCancelled() && isReused();
       close();
       if (Clock.now() >= currentDeadline()) {
