@@ -97,7 +97,7 @@ fn callers(client: Client, collection: &str) -> [Caller; 3] {
 #[track_caller]
 fn assert_advises(response: &TestResponse, status: u16, advice: &str) {
     let problem = response.expect(status);
-    let detail = problem["detail"].as_str().unwrap();
+    let detail = problem["detail"].as_str().expect("a detail");
     assert!(detail.contains(advice), "{detail}");
 }
 

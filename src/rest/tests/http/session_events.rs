@@ -113,11 +113,9 @@ async fn stream_marks_claim_unknown_if_its_queue_is_too_long_but_tracks_others()
     let member = RestMember::start().await;
     let client = member.client;
     let session = open(client, r#"{"ttl":"600s"}"#).await;
-    let holder = open(client, r#"{"ttl":"600s"}"#).await;
-    let held = client
-        .put(&format!("/v1/locks/long/claims/{holder}.{SUFFIX}"), "")
-        .await
-        .expect(201);
+    let repeated = format!("/v1/locks/long/claims/{SUFFIX}{SUFFIX}");
+    let held = client.put(&repeated, r#"{"ttl":"600s"}"#).await.expect(201);
+    let holder = held["session"].as_str().unwrap();
     let second = open(client, r#"{"ttl":"600s"}"#).await;
     client
         .put(&format!("/v1/locks/long/claims/{second}.{SUFFIX}"), KEEP)
@@ -155,12 +153,16 @@ async fn stream_marks_claim_unknown_if_its_queue_is_too_long_but_tracks_others()
             .expect(200)["claims"],
         json!([unknown(&queued)])
     );
-    let mut of_holder = subscribe(client, &holder).await;
+    // We can tell who is first in line without reading the queue.
+    client.put(&repeated, r#"{"ttl":"600s"}"#).await.expect(200);
+    let mut expected = summary(&held, "held");
+    expected["token"] = held["token"].clone();
+    let mut of_holder = subscribe(client, holder).await;
     assert_eq!(
         of_holder.expect("session").await.data["claims"],
-        json!([unknown(&held)])
+        json!([expected])
     );
-    let range = KeyRange::Single(format!("/default/locks/long/{holder}.{SUFFIX}").into());
+    let range = KeyRange::Single(held["etcd_key"].as_str().unwrap().to_owned().into());
     handle
         .delete(
             Identity::default(),
