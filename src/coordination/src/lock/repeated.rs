@@ -10,7 +10,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use model::{Identity, Revision};
+use model::{Identity, Rejection, Revision};
 use node::{Error, LeaderTimeout, Unavailable};
 use recipes::Recipe;
 use recipes::lock::{ClaimId, ClaimTarget, Claimable, WithdrawOutcome, contender_key};
@@ -84,7 +84,12 @@ impl Repeat<'_> {
             withdraws,
             ..proposal
         };
-        let (decision, guard) = decide(self.coordinator, self.identity.clone(), proposal).await?;
+        let decided = decide(self.coordinator, self.identity.clone(), proposal).await;
+        let (decision, guard) = match decided {
+            // A restore has superseded the session.
+            Err(Error::Rejected(Rejection::LeaseNotFound)) => return Ok(ClaimOutcome::Lost),
+            decided => decided?,
+        };
         let outcome = self.follow(decision, begun, options).await;
         guard.keep(outcome)
     }
