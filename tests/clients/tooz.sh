@@ -4,6 +4,7 @@
 set -euo pipefail
 . "$(dirname "$0")/../../scripts/tools.sh"
 cd "$(mktemp -d)"
-export TOOZ_TEST_URL="etcd3+$1?api_version=v3"
+# The tests hold locks without renewing them, so a lock has to outlast the time limit for a test.
+export TOOZ_TEST_URL="etcd3+$1?api_version=v3&lock_timeout=120"
 "$tools/python-clients/bin/python" -m pytest -q --timeout=60 --disable-warnings -p no:cacheprovider \
     --pyargs tooz.tests.test_coordination tooz.tests.drivers.test_etcd3gw
