@@ -4,6 +4,7 @@ import os
 import shlex
 import shutil
 import tempfile
+import time
 import uuid
 from pathlib import Path
 
@@ -121,6 +122,10 @@ def shared_cluster(tmp_path_factory):
 def cluster(shared_cluster):
     """Provide three healthy members, no matter what the previous test did."""
     shared_cluster.start()
+    # For a few seconds after a pause, a member doesn't withdraw disconnected waiters.
+    for member in shared_cluster.members:
+        if member.thawed_at:
+            time.sleep(max(0, member.thawed_at + 4 - time.monotonic()))
     return shared_cluster
 
 

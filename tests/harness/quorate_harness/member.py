@@ -1,6 +1,7 @@
 """Manage one Quorate or etcd process, which keeps its ports and data on restart."""
 
 import signal
+import time
 from collections.abc import Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -39,6 +40,7 @@ class Member:
         self.log = cluster.logs / f"{name}.log"
         self.flags = []
         self.process = None
+        self.thawed_at = None
         self.is_running = False
         self._is_ending = False
 
@@ -99,6 +101,8 @@ class Member:
         """
         self.process.signal_group(number)
         self.is_running = number == signal.SIGCONT
+        if self.is_running:
+            self.thawed_at = time.monotonic()
         self._is_ending = number in (signal.SIGTERM, signal.SIGKILL)
 
     @contextmanager
